@@ -34,7 +34,28 @@ const RECORDS: usize = 4096;
 /// A decoded manifest.
 pub(super) struct Manifest {
     pub(super) cluster: ClusterState,
-    pub(super) records: Vec<(DatabaseName, SegmentRecord)>,
+    pub(super) records: Records,
+}
+
+/// The records of the position log in a manifest, all of them valid. They stay encoded until they are needed: decoded,
+/// they take several times as much memory.
+pub(super) struct Records {
+    /// The databases, by the numbers that records have for them.
+    names: Vec<DatabaseName>,
+    encoded: Vec<Bytes>,
+}
+
+impl Records {
+    /// Each record, with its database.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&DatabaseName, SegmentRecord)> + Send {
+        self.encoded.iter().flat_map(|record| self.decode(record))
+    }
+
+    fn decode(&self, record: &[u8]) -> Result<(&DatabaseName, SegmentRecord), DecodeManifestError> {
+        let entry = v1::SegmentEntry::decode(record)?;
+        let name = self.names.get(entry.database as usize).ok_or(DecodeManifestError::Database(entry.database))?;
+        Ok((name, decode_record(entry)?))
+    }
 }
 
 /// Why a manifest cannot be decoded.
@@ -61,19 +82,18 @@ pub(super) async fn encode(
     held_from: u64,
 ) -> io::Result<Bytes> {
     let encoded = task::blocking(move || {
-        let is_held = |record: &SegmentRecord| record.entries.last().is_some_and(|last| *last >= held_from);
-        let (mut gone, mut gone_bytes, mut held_bytes) = (0, 0, 0);
+        let (mut gone, mut gone_count, mut held) = (Vec::new(), 0, Vec::new());
         for_each_record(&cluster, &positions, |number, record| {
-            let bytes = part(record, number).encoded_len();
-            if is_held(record) {
-                held_bytes += bytes;
+            if record.entries.last().is_some_and(|last| *last >= held_from) {
+                return append(record, number, &mut held);
+            }
+            gone_count += 1;
+            if gone_count <= MAX_GONE {
+                append(record, number, &mut gone);
             } else {
-                gone += 1;
-                gone_bytes += bytes;
+                gone = Vec::new();
             }
         });
-        let has_gone = gone <= MAX_GONE;
-        // Encode the records one by one, so that only one is in memory: concatenated protobuf messages merge into one.
         let state = v1::StateManifest {
             last_index: index,
             databases: cluster.to_manifest(),
@@ -83,15 +103,8 @@ pub(super) async fn encode(
             removed: cluster.removed().map(RemovedDatabase::to_message).collect(),
             alerts: cluster.alerts().to_vec(),
         };
-        let records = held_bytes + if has_gone { gone_bytes } else { 0 };
-        let mut encoded = Vec::with_capacity(state.encoded_len() + records);
-        append(&state, &mut encoded);
-        for_each_record(&cluster, &positions, |number, record| {
-            if has_gone || is_held(record) {
-                append(&part(record, number), &mut encoded);
-            }
-        });
-        Bytes::from(encoded)
+        // Concatenated protobuf messages merge into one.
+        Bytes::from([state.encode_to_vec(), gone, held].concat())
     });
     encoded.await.map_err(io::Error::other)
 }
@@ -112,14 +125,11 @@ fn for_each_record(cluster: &ClusterState, positions: &PositionLog, mut see: imp
     }
 }
 
-/// A manifest with a single record.
-fn part(record: &SegmentRecord, database: u32) -> v1::StateManifest {
-    v1::StateManifest { segments: vec![encode_record(record, database)], ..v1::StateManifest::default() }
-}
-
-fn append(part: &v1::StateManifest, encoded: &mut Vec<u8>) {
+/// Appends a manifest that has only this record.
+fn append(record: &SegmentRecord, database: u32, encoded: &mut Vec<u8>) {
+    let segments = vec![encode_record(record, database).encode_to_vec().into()];
     // Encoding into a `Vec` does not run out of space.
-    let _ = part.encode(encoded);
+    let _ = v1::StateManifest { segments, ..v1::StateManifest::default() }.encode(encoded);
 }
 
 /// Decodes a manifest.
@@ -132,11 +142,8 @@ pub(super) fn decode(data: Bytes) -> Result<Manifest, DecodeManifestError> {
     cluster.note_alerts(manifest.alerts);
     let names: Vec<DatabaseName> =
         manifest.databases.iter().map(|one| one.name.parse()).collect::<Result<_, _>>().map_err(ManifestError::Name)?;
-    let mut records = Vec::with_capacity(manifest.segments.len());
-    for entry in manifest.segments {
-        let name = names.get(entry.database as usize).ok_or(DecodeManifestError::Database(entry.database))?;
-        records.push((name.clone(), decode_record(entry)?));
-    }
+    let records = Records { names, encoded: manifest.segments };
+    records.encoded.iter().try_for_each(|record| records.decode(record).map(drop))?;
     Ok(Manifest { cluster, records })
 }
 

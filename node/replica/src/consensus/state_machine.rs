@@ -93,7 +93,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
         }
         let index = meta.last_log_id.map_or(0, |id| id.index);
-        self.live.positions.load(index, manifest.records).await.map_err(io::Error::other)?;
+        self.live.positions.load(index, manifest.records.iter()).await.map_err(io::Error::other)?;
         self.live.replace(meta, manifest.cluster);
         Ok(())
     }

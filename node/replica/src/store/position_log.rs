@@ -210,17 +210,20 @@ impl PositionLog {
     pub async fn load(
         &self,
         index: u64,
-        records: impl IntoIterator<Item = (DatabaseName, SegmentRecord)> + Send,
+        mut records: impl Iterator<Item = (&DatabaseName, SegmentRecord)> + Send,
     ) -> Result<(), PositionLogError> {
         if index <= self.written() {
             return Ok(());
         }
-        let records: Vec<_> = records.into_iter().collect();
-        for batch in records.chunks(BATCH) {
-            let put = |(database, record): &(DatabaseName, SegmentRecord)| {
-                (key(database, record.lineage, record.first), Some(encode(record)))
+        loop {
+            let put = |(database, record): (_, SegmentRecord)| {
+                (key(database, record.lineage, record.first), Some(encode(&record)))
             };
-            self.kv.apply(batch.iter().map(put).collect()).await?;
+            let batch: Vec<_> = records.by_ref().take(BATCH).map(put).collect();
+            if batch.is_empty() {
+                break;
+            }
+            self.kv.apply(batch).await?;
         }
         let mut tail = self.tail();
         let rest = tail.by_index.split_off(&(index + 1));

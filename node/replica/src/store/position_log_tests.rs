@@ -86,7 +86,7 @@ async fn builds_a_damaged_map_again() {
 
     let log = open(directory.path()).await;
     assert_eq!((log.written(), firsts(&log, "app", 0, 9)), (0, vec![]));
-    log.load(3, [(name("app"), record(1, 4))]).await.unwrap();
+    log.load(3, [(&name("app"), record(1, 4))].into_iter()).await.unwrap();
     assert_eq!(firsts(&log, "app", 0, 9), [1]);
 }
 
