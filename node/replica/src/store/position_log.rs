@@ -4,6 +4,9 @@
 //! committed, and synced on this node. So the map is never ahead of the log file, and nothing in it is ever undone.
 //! Nothing depends on the map: after an unclean stop it is deleted, and rebuilt from the last snapshot and the log
 //! file.
+//!
+//! The map's memory and time go by its number of keys. So each value is a *run*: successive records of one lineage that
+//! were written together. Its key has the last txid of the run.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,17 +24,21 @@ use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Lineage, Txid};
 use seawall_proto::v1;
 
-use super::kv::{KvError, OpenKv, OrderedKv, Pair};
+use super::kv::{KvError, OpenKv, OrderedKv};
 use crate::state::SegmentRecord;
 use crate::state::{decode_record, encode_record};
 
 /// Records written in one batch. More at once would block the map for seconds.
 const BATCH: usize = 1000;
+/// The most records in a run. Reading one of them decodes those before it.
+const RUN: usize = 64;
 /// How long an earlier run of this process may take to release the map.
 const HELD_TIMEOUT: Duration = Duration::from_secs(10);
 const DIRECTORY: &str = "positions";
-/// Has the log index up to which the map was complete at the last clean stop.
+/// Has [`FORMAT`], and the log index up to which the map was complete at the last clean stop.
 const CLEAN_MARKER: &str = "positions.clean";
+/// The format of the map. One in another format is rebuilt.
+const FORMAT: &[u8] = &[2];
 /// The map has the same index under this key, so that the marker is not trusted with another map. No name is empty.
 const CLEAN_KEY: &[u8] = &[0];
 
@@ -51,17 +58,31 @@ pub enum PositionLogError {
 pub struct PositionLog {
     kv: Arc<dyn OrderedKv>,
     tail: Arc<Mutex<Tail>>,
+    /// Held from looking where the runs end until the next ones are written.
+    appending: Arc<tokio::sync::Mutex<()>>,
     data_dir: Arc<Path>,
 }
 
 /// Records that the map on disk does not have yet.
 #[derive(Default)]
 struct Tail {
+    /// By the key of their last txid.
     records: BTreeMap<Bytes, SegmentRecord>,
     /// The keys, by the log index that created them.
     by_index: BTreeMap<u64, Bytes>,
     /// The map has everything up to this index.
     written: u64,
+}
+
+impl Tail {
+    /// The map has everything up to `index`.
+    fn forget_up_to(&mut self, index: u64) {
+        let rest = self.by_index.split_off(&(index + 1));
+        for key in std::mem::replace(&mut self.by_index, rest).into_values() {
+            self.records.remove(&key);
+        }
+        self.written = self.written.max(index);
+    }
 }
 
 impl PositionLog {
@@ -78,7 +99,7 @@ impl PositionLog {
             tracing::info!(path = %directory.display(), "the node did not stop cleanly: rebuilding the position log");
             disk::remove_directory(&directory).await?;
         }
-        let kv = match open_unheld(&directory, open).await {
+        let kv = match open_unheld(&directory, open).await.and_then(|kv| check_mark(kv, written, &directory)) {
             Err(error @ KvError::Damaged { .. }) => {
                 tracing::warn!(%error, "rebuilding the position log");
                 written = None;
@@ -87,14 +108,8 @@ impl PositionLog {
             }
             opened => opened?,
         };
-        if let Some(index) = written
-            && kv.get(CLEAN_KEY)?.as_deref() != Some(&index.to_le_bytes()[..])
-        {
-            tracing::warn!(path = %directory.display(), "the position log differs from what the last stop wrote: rebuilding it");
-            written = None;
-        }
         let tail = Tail { written: written.unwrap_or(0), ..Tail::default() };
-        Ok(Self { kv, tail: Arc::new(Mutex::new(tail)), data_dir: data_dir.into() })
+        Ok(Self { kv, tail: Arc::new(Mutex::new(tail)), appending: Arc::default(), data_dir: data_dir.into() })
     }
 
     /// The map on disk has everything up to this log index.
@@ -110,7 +125,7 @@ impl PositionLog {
 
     /// Adds the record that the log entry `index` created.
     pub fn insert(&self, database: &DatabaseName, record: SegmentRecord, index: u64) {
-        let key = key(database, record.lineage, record.first);
+        let key = key(database, record.lineage, record.last);
         let mut tail = self.tail();
         if index > tail.written {
             tail.by_index.insert(index, key.clone());
@@ -120,24 +135,29 @@ impl PositionLog {
 
     /// Records of whole segments with `last > after`, ascending, at most `limit` of them.
     pub fn segments(&self, database: &DatabaseName, lineage: Lineage, after: Txid, limit: usize) -> Vec<SegmentRecord> {
+        let (after_key, highest) = (key(database, lineage, after), key(database, lineage, Txid(u64::MAX)));
         // The tail first: a record leaves it only once it is in the map.
-        let (lowest, highest) = (key(database, lineage, Txid(0)), key(database, lineage, Txid(u64::MAX)));
-        let wanted = key(database, lineage, Txid(after.0.saturating_add(1)));
-        let mut found: BTreeMap<Bytes, SegmentRecord> = {
-            let tail = self.tail();
-            let covering = tail.records.range(lowest.clone()..=wanted.clone()).next_back();
-            let later = tail.records.range((Bound::Excluded(wanted.clone()), Bound::Included(highest.clone())));
-            covering.into_iter().chain(later.take(limit)).map(|(key, record)| (key.clone(), record.clone())).collect()
+        let newest: Vec<SegmentRecord> = {
+            let range = (Bound::Excluded(after_key.clone()), Bound::Included(highest.clone()));
+            self.tail().records.range(range).take(limit).map(|(_, record)| record.clone()).collect()
         };
-        let stored = || -> Result<Vec<Pair>, KvError> {
-            let mut pairs: Vec<Pair> = self.kv.last(&lowest, &wanted)?.into_iter().collect();
-            pairs.extend(self.kv.scan(Bound::Excluded(&wanted), Bound::Included(&highest), limit)?);
-            Ok(pairs)
+        let mut found = Vec::new();
+        let add = |found: &mut Vec<SegmentRecord>, record: SegmentRecord| {
+            if record.last > found.last().map_or(after, |before| before.last) {
+                found.push(record);
+            }
         };
-        for (key, value) in survive(stored()) {
-            found.entry(key).or_insert_with(|| decode(&value));
+        let mut from = after_key;
+        while found.len() < limit {
+            let wanted = (limit - found.len()).div_ceil(RUN);
+            let runs = survive(self.kv.scan(Bound::Excluded(&from), Bound::Included(&highest), wanted));
+            let Some((last, _)) = runs.last() else { break };
+            from = last.clone();
+            runs.iter().flat_map(|(_, run)| decode(run)).for_each(|record| add(&mut found, record));
         }
-        found.into_values().filter(|record| record.last > after).take(limit).collect()
+        newest.into_iter().for_each(|record| add(&mut found, record));
+        found.truncate(limit);
+        found
     }
 
     /// Writes the records of log entries up to `index` to the map. The entries must be committed, and synced on this
@@ -147,30 +167,35 @@ impl PositionLog {
     /// [`PositionLogError::Kv`]. Nothing is lost then: a later call writes the records.
     pub async fn write_up_to(&self, index: u64) -> Result<(), PositionLogError> {
         loop {
-            let (batch, last) = {
+            let (mut batch, last) = {
                 let tail = self.tail();
-                let due: Vec<(u64, Bytes)> =
-                    tail.by_index.range(..=index).take(BATCH).map(|(index, key)| (*index, key.clone())).collect();
-                let last = due.last().map(|(index, _)| *index);
-                let put = |key: Bytes| {
-                    let value = tail.records.get(&key).map(encode);
-                    (key, value)
-                };
-                (due.into_iter().map(|(_, key)| put(key)).collect::<Vec<_>>(), last)
+                let due = || tail.by_index.range(..=index).take(BATCH);
+                let record = |(_, key): (_, &Bytes)| Some((key.clone(), tail.records.get(key)?.clone()));
+                (due().filter_map(record).collect::<Vec<_>>(), due().last().map(|(index, _)| *index))
             };
-            let Some(last) = last else {
-                let mut tail = self.tail();
-                tail.written = tail.written.max(index);
+            batch.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+            self.append(&batch).await?;
+            self.tail().forget_up_to(last.unwrap_or(index));
+            if last.is_none() {
                 return Ok(());
-            };
-            self.kv.apply(batch).await?;
-            let mut tail = self.tail();
-            let rest = tail.by_index.split_off(&(last + 1));
-            for key in std::mem::replace(&mut tail.by_index, rest).into_values() {
-                tail.records.remove(&key);
             }
-            tail.written = tail.written.max(last);
         }
+    }
+
+    /// Writes records, with their keys, to the map. Those of a lineage are next to each other, in ascending order. Those
+    /// that are not newer than what the map has are left out, so that runs do not overlap.
+    async fn append(&self, records: &[(Bytes, SegmentRecord)]) -> Result<(), KvError> {
+        let _appending = self.appending.lock().await;
+        let mut batch = Vec::new();
+        for lineage in records.chunk_by(|(one, _), (other, _)| without_txid(one) == without_txid(other)) {
+            let prefix = without_txid(&lineage[0].0);
+            let end = self.kv.last(prefix, &[prefix, &u64::MAX.to_be_bytes()].concat())?.map(|(key, _)| key);
+            let known = lineage.partition_point(|(key, _)| Some(key) <= end.as_ref());
+            for run in lineage[known..].chunks(RUN) {
+                batch.push((run[run.len() - 1].0.clone(), Some(encode(run.iter().map(|(_, record)| record)))));
+            }
+        }
+        if batch.is_empty() { Ok(()) } else { self.kv.apply(batch).await }
     }
 
     /// Deletes the oldest records that end below `floor`, and whose entries the log no longer has because it begins at
@@ -185,25 +210,28 @@ impl PositionLog {
         floor: Txid,
         held_from: u64,
     ) -> Result<bool, PositionLogError> {
-        let (lowest, end) = (key(database, lineage, Txid(0)), key(database, lineage, floor));
+        let (lowest, highest) = (key(database, lineage, Txid(0)), key(database, lineage, Txid(u64::MAX)));
         let is_over =
             |record: &SegmentRecord| record.last < floor && record.entries.iter().all(|entry| *entry < held_from);
-        let scan = |limit| self.kv.scan(Bound::Included(&lowest), Bound::Excluded(&end), limit);
-        if !scan(1)?.iter().any(|(_, oldest)| is_over(&decode(oldest))) {
+        let scan = |limit| self.kv.scan(Bound::Included(&lowest), Bound::Included(&highest), limit);
+        if !scan(1)?.iter().any(|(_, oldest)| decode(oldest).next().is_some_and(|record| is_over(&record))) {
             return Ok(false);
         }
-        let oldest = scan(BATCH)?;
-        let over = oldest.into_iter().take_while(|(_, value)| is_over(&decode(value)));
-        let over: Vec<_> = over.map(|(key, _)| (key, None)).collect();
-        let more = over.len() == BATCH;
-        if !over.is_empty() {
-            sometimes("records of the position log forgotten");
-            self.kv.apply(over).await?;
+        let mut batch = Vec::new();
+        for (key, run) in scan(BATCH)? {
+            let kept: Vec<_> = decode(&run).skip_while(is_over).collect();
+            batch.push((key, (!kept.is_empty()).then(|| encode(&kept))));
+            if !kept.is_empty() {
+                break;
+            }
         }
+        let more = batch.len() == BATCH;
+        sometimes("records of the position log forgotten");
+        self.kv.apply(batch).await?;
         Ok(more)
     }
 
-    /// Adds the records of a snapshot, which covers the log up to `index`.
+    /// Adds the records of a snapshot, which covers the log up to `index`. Those of each database are in ascending order.
     ///
     /// # Errors
     /// [`PositionLogError::Kv`].
@@ -216,22 +244,14 @@ impl PositionLog {
             return Ok(());
         }
         loop {
-            let put = |(database, record): (_, SegmentRecord)| {
-                (key(database, record.lineage, record.first), Some(encode(&record)))
-            };
-            let batch: Vec<_> = records.by_ref().take(BATCH).map(put).collect();
+            let keyed = |(database, record): (_, SegmentRecord)| (key(database, record.lineage, record.last), record);
+            let batch: Vec<_> = records.by_ref().take(BATCH).map(keyed).collect();
             if batch.is_empty() {
-                break;
+                self.tail().forget_up_to(index);
+                return Ok(());
             }
-            self.kv.apply(batch).await?;
+            self.append(&batch).await?;
         }
-        let mut tail = self.tail();
-        let rest = tail.by_index.split_off(&(index + 1));
-        for key in std::mem::replace(&mut tail.by_index, rest).into_values() {
-            tail.records.remove(&key);
-        }
-        tail.written = tail.written.max(index);
-        Ok(())
     }
 
     /// Completes a clean stop: makes everything up to `index` durable, so that the next start does not rebuild it.
@@ -240,7 +260,7 @@ impl PositionLog {
     /// [`PositionLogError`]. Then the next start rebuilds it.
     pub async fn close(&self, index: u64) -> Result<(), PositionLogError> {
         self.write_up_to(index).await?;
-        let marker = Bytes::copy_from_slice(&index.to_le_bytes());
+        let marker = mark(index);
         self.kv.apply(vec![(Bytes::from_static(CLEAN_KEY), Some(marker.clone()))]).await?;
         self.kv.checkpoint().await?;
         Ok(disk::replace_file(&self.data_dir.join(CLEAN_MARKER), marker).await?)
@@ -268,7 +288,21 @@ async fn take_marker(data_dir: &Path) -> io::Result<Option<u64>> {
     let bytes = disk::read_file(&path, 64).await?;
     disk::remove_file(&path).await?;
     disk::sync_directory(data_dir).await?;
-    Ok(<[u8; 8]>::try_from(&bytes[..]).ok().map(u64::from_le_bytes))
+    Ok(bytes.strip_prefix(FORMAT).and_then(|index| index.try_into().ok()).map(u64::from_le_bytes))
+}
+
+/// What says that the map is complete up to `index`.
+fn mark(index: u64) -> Bytes {
+    [FORMAT, &index.to_le_bytes()].concat().into()
+}
+
+/// Fails if the clean marker has an index, but is that of another map.
+fn check_mark(kv: Arc<dyn OrderedKv>, index: Option<u64>, directory: &Path) -> Result<Arc<dyn OrderedKv>, KvError> {
+    if index.is_some() && kv.get(CLEAN_KEY)? != index.map(mark) {
+        let cause = "it differs from what the last stop wrote".to_owned();
+        return Err(KvError::Damaged { path: directory.to_owned(), cause });
+    }
+    Ok(kv)
 }
 
 async fn open_unheld(directory: &Path, open: &OpenKv) -> Result<Arc<dyn OrderedKv>, KvError> {
@@ -284,25 +318,35 @@ async fn open_unheld(directory: &Path, open: &OpenKv) -> Result<Arc<dyn OrderedK
 }
 
 /// Names have no zero byte, so the keys of a lineage are next to each other, in the order of txids.
-fn key(database: &DatabaseName, lineage: Lineage, first: Txid) -> Bytes {
+fn key(database: &DatabaseName, lineage: Lineage, last: Txid) -> Bytes {
     let mut key = Vec::with_capacity(database.as_str().len() + 17);
     key.extend_from_slice(database.as_str().as_bytes());
     key.push(0);
     key.extend_from_slice(&lineage.0.to_be_bytes());
-    key.extend_from_slice(&first.0.to_be_bytes());
+    key.extend_from_slice(&last.0.to_be_bytes());
     key.into()
 }
 
-fn encode(record: &SegmentRecord) -> Bytes {
-    encode_record(record, 0).encode_to_vec().into()
+/// What the keys of a lineage have in common.
+fn without_txid(key: &[u8]) -> &[u8] {
+    &key[..key.len() - size_of::<Txid>()]
 }
 
-fn decode(value: &Bytes) -> SegmentRecord {
-    let decoded = v1::SegmentEntry::decode(value.clone()).map_err(|error| error.to_string());
-    match decoded.and_then(|entry| decode_record(entry).map_err(|error| error.to_string())) {
-        Ok(record) => record,
-        Err(error) => process::halt(&format!("the position log is damaged ({error}); a restart rebuilds it")),
-    }
+fn encode<'a>(run: impl IntoIterator<Item = &'a SegmentRecord>) -> Bytes {
+    run.into_iter().flat_map(|record| encode_record(record, 0).encode_length_delimited_to_vec()).collect()
+}
+
+fn decode(mut run: &[u8]) -> impl Iterator<Item = SegmentRecord> {
+    std::iter::from_fn(move || {
+        if run.is_empty() {
+            return None;
+        }
+        let decoded = v1::SegmentEntry::decode_length_delimited(&mut run).map_err(|error| error.to_string());
+        match decoded.and_then(|entry| decode_record(entry).map_err(|error| error.to_string())) {
+            Ok(record) => Some(record),
+            Err(error) => process::halt(&format!("the position log is damaged ({error}); a restart rebuilds it")),
+        }
+    })
 }
 
 /// A start after an unclean stop rebuilds the map. So stopping repairs the damage.

@@ -102,3 +102,48 @@ async fn the_mark_of_an_orderly_stop_is_not_believed_of_another_map() {
     let log = open(directory.path()).await;
     assert_eq!(log.written(), 0, "otherwise records from the log file would be ignored");
 }
+
+#[tokio::test]
+async fn records_share_keys_however_they_arrive_and_leave() {
+    seawall_host::real::install();
+    let directory = tempfile::tempdir().unwrap();
+    let (log, app) = (open(directory.path()).await, name("app"));
+    // The segment with the number n has the txids 2n - 1 and 2n, and is in the entry 2n + 99.
+    let numbered = |number: u64| record(2 * number - 1, 2 * number);
+    let check = |numbers: std::ops::RangeInclusive<u64>| {
+        for (after, limit) in (0..=2 * numbers.end()).step_by(7).zip([1, 3, RUN, 5000].into_iter().cycle()) {
+            let expected = numbers.clone().filter(|number| 2 * number > after).map(|number| 2 * number - 1);
+            assert_eq!(firsts(&log, "app", after, limit), expected.take(limit).collect::<Vec<_>>(), "after {after}");
+        }
+    };
+    for number in 1..=300 {
+        log.insert(&app, numbered(number), 2 * number + 99);
+        if [1, 2, 10, 200].contains(&number) {
+            log.write_up_to(2 * number + 99).await.unwrap();
+        }
+    }
+    check(1..=300);
+    // A snapshot has these again, and more than a batch of others.
+    log.load(2499, (1..=1200).map(|number| (&app, numbered(number)))).await.unwrap();
+    check(1..=1200);
+    let keys = log.kv.scan(Bound::Unbounded, Bound::Unbounded, usize::MAX).unwrap().len();
+    assert!(keys < 1200 / RUN + 6, "{keys} keys");
+
+    assert!(!log.prune(&app, Lineage(1), Txid(101), u64::MAX).await.unwrap());
+    check(51..=1200);
+    assert!(!log.prune(&app, Lineage(1), Txid(2000), 2 * 700 + 99).await.unwrap());
+    check(700..=1200);
+}
+
+#[tokio::test]
+async fn a_map_in_the_previous_format_is_rebuilt() {
+    seawall_host::real::install();
+    let directory = tempfile::tempdir().unwrap();
+    let log = open(directory.path()).await;
+    log.insert(&name("app"), record(1, 3), 1);
+    log.close(1).await.unwrap();
+    drop(log);
+    std::fs::write(directory.path().join(CLEAN_MARKER), 1_u64.to_le_bytes()).unwrap();
+    let log = open(directory.path()).await;
+    assert_eq!((log.written(), firsts(&log, "app", 0, 9)), (0, vec![]));
+}
