@@ -84,8 +84,8 @@ struct AppendStream {
     last_part: Instant,
     /// The database's size after everything that was admitted, in bytes.
     size: u64,
-    /// Whether anything was admitted.
-    let_in: bool,
+    /// Whether a whole segment was admitted.
+    has_admitted: bool,
     /// Whether the log already says that its commit times are far ahead.
     stamps_told: bool,
 }
@@ -216,7 +216,7 @@ fn open_stream(shared: Arc<Shared>, open: v1::AppendOpen) -> Result<AppendStream
         arrived: 0,
         last_part: Instant::now(),
         size,
-        let_in: false,
+        has_admitted: false,
         stamps_told: false,
     })
 }

@@ -28,6 +28,7 @@ use super::head_vector::tests::parts;
 use crate::config::{AlertsConfig, DiskConfig, MemberConfig, NodeConfig};
 use crate::node::{Node, NodeParts};
 use crate::security::NodeSecurity;
+use crate::service::quota::Quota;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -66,9 +67,12 @@ fn config(directory: &Path, id: u64, members: &[MemberConfig], upload_interval: 
 }
 
 async fn start(directory: &Path) -> (Node, Client) {
+    start_with_quotas(directory, Vec::new()).await
+}
+
+async fn start_with_quotas(directory: &Path, quotas: Vec<Quota>) -> (Node, Client) {
     seawall_host::real::install();
-    let members = members(1);
-    let config = config(directory, 1, &members, Duration::from_hours(1));
+    let config = NodeConfig { quotas, ..config(directory, 1, &members(1), Duration::from_hours(1)) };
     let parts = NodeParts::new(&config, SledKv::opener()).unwrap();
     let node = Node::start(config, parts).await.unwrap();
     let mut seen = 0;

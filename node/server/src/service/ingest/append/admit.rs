@@ -31,7 +31,8 @@ impl AppendStream {
         let admitted = self.shared.admission.admit(bytes, growth, known.map(|known| known.bytes)).await;
         if admitted.is_ok() {
             self.size = growth.to;
-            if !std::mem::replace(&mut self.let_in, true) {
+            // A transaction that is too large gets its first parts through at each attempt.
+            if part.is_last && !std::mem::replace(&mut self.has_admitted, true) {
                 self.registration.refused(String::new());
             }
         }

@@ -21,6 +21,46 @@ async fn wait_for(node: &Node, state: &str) -> v1::AgentStatus {
     time::timeout(TIMEOUT, asking).await.unwrap_or_else(|_| panic!("the agent is never {state}"))
 }
 
+/// Sends a report, and waits until the node shows it. By then, the node has handled what was sent before.
+async fn report(node: &Node, stream: &Stream) -> v1::AgentStatus {
+    let report = v1::AgentReport { wal_bytes: u64::MAX, behind_seconds: 7, gathering: true };
+    stream.requests.send(v1::AppendRequest { message: Some(Message::Report(report)) }).await.unwrap();
+    let reported = async {
+        loop {
+            let agent = wait_for(node, "attached").await;
+            if agent.behind_seconds == 7 {
+                return agent;
+            }
+        }
+    };
+    time::timeout(TIMEOUT, reported).await.expect("what the agent says is shown")
+}
+
+#[tokio::test]
+async fn a_refusal_is_shown_until_a_whole_transaction_gets_through() {
+    let directory = tempfile::tempdir().unwrap();
+    let (name, databases) = ("app".to_owned(), vec!["app".parse().unwrap()]);
+    let quota = Quota { name, databases, together: false, count: None, size: Some(8 << 10), rate: None };
+    let (node, mut client) = start_with_quotas(directory.path(), vec![quota]).await;
+    assert!(matches!(claim(&mut client, 1, false).await, claim_response::Outcome::Granted(_)));
+    let mut model = Model::new();
+    model.lineage = Lineage(head(&mut client).await.0.lineage);
+    let too_large = segment(&mut model.clone(), 20, 1, 100);
+    let mut stream = Stream::open(&mut client, 1, 1).await;
+    stream.send(&too_large).await;
+    assert_eq!(stream.wait_refused().await.reason(), Reason::NoSpace);
+
+    let stream = Stream::open(&mut client, 1, 1).await;
+    stream.send(&too_large[..1]).await;
+    assert!(report(&node, &stream).await.refused.contains("may have"), "the next attempt has only begun");
+
+    let mut stream = Stream::open(&mut client, 1, 1).await;
+    stream.send(&segment(&mut model, 4, 1, 100)).await;
+    stream.wait_committed(model.txid).await;
+    assert_eq!(report(&node, &stream).await.refused, "");
+    node.shutdown(TIMEOUT).await;
+}
+
 #[tokio::test]
 async fn an_agent_that_dies_is_gone_and_one_that_stops_in_good_order_is_not() {
     let directory = tempfile::tempdir().unwrap();
@@ -28,17 +68,7 @@ async fn an_agent_that_dies_is_gone_and_one_that_stops_in_good_order_is_not() {
     assert!(matches!(claim(&mut client, 1, false).await, claim_response::Outcome::Granted(_)));
     wait_for(&node, "awaited").await;
     let stream = Stream::open(&mut client, 1, 1).await;
-    let report = v1::AgentReport { wal_bytes: u64::MAX, behind_seconds: 7, gathering: true };
-    stream.requests.send(v1::AppendRequest { message: Some(Message::Report(report)) }).await.unwrap();
-    let reported = async {
-        loop {
-            let agent = wait_for(&node, "attached").await;
-            if agent.behind_seconds == 7 {
-                return agent;
-            }
-        }
-    };
-    let agent = time::timeout(TIMEOUT, reported).await.expect("what the agent says is shown");
+    let agent = report(&node, &stream).await;
     assert_eq!(agent.wal_bytes, 1 << 48, "no WAL is longer");
     drop(stream);
     let agent = wait_for(&node, "gone").await;
