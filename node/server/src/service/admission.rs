@@ -68,14 +68,15 @@ impl std::fmt::Display for NoSpace {
         if let Some(bytes) = self.transaction {
             write!(f, "a transaction of at least {} MiB is too large at present: ", bytes >> 20)?;
         }
-        let whose = if is_leader {
-            "the leader's data may take"
+        let (whose, which) = if is_leader {
+            ("on the leader", "")
         } else {
-            "so many nodes lack room that no majority is left; the data of the fullest may take"
+            ("on so many nodes that no majority is left", " on the fullest")
         };
         write!(
             f,
-            "{whose} {} MiB more, and {} MiB are kept in reserve: free some space, add disk or raise `disk.budget`",
+            "disk nearly full {whose}: {} MiB left{which}, {} MiB must stay free; free some space, enlarge the disk or \
+             raise `disk.budget`",
             free_space.free >> 20,
             free_space.reserve >> 20
         )
@@ -306,11 +307,11 @@ mod tests {
     async fn refuses_when_the_leader_or_a_majority_lacks_space_and_says_whose() {
         let (_, admission) = start(space(5 << 20, 8 << 20, &[]), 100);
         let refused = admission.admit(1, Growth::default(), None).await.unwrap_err();
-        assert!(refused.to_string().starts_with("the leader's data may take 5 MiB more, and 8 MiB"), "{refused}");
+        assert!(refused.to_string().starts_with("disk nearly full on the leader: 5 MiB left, 8 MiB must"), "{refused}");
         let (_, admission) = start(space(90 << 20, 8 << 20, &[Some(1 << 20), Some(2 << 20)]), 100);
         let refused = admission.admit(1, Growth::default(), None).await.unwrap_err();
         assert!(
-            refused.to_string().contains("no majority is left; the data of the fullest may take 1 MiB"),
+            refused.to_string().contains("no majority is left: 1 MiB left on the fullest"),
             "{refused}"
         );
         let (_, admission) = start(space(90 << 20, 8 << 20, &[Some(1 << 20), Some(20 << 20)]), 100);
@@ -324,7 +325,7 @@ mod tests {
             let (_, admission) = start(space(own, 8 << 20, others), IN_FLIGHT);
             let refused = admission.admit(1, Growth::default(), Some(13 << 20)).await.unwrap_err().to_string();
             assert!(refused.starts_with("a transaction of at least 13 MiB is too large at present: "), "{refused}");
-            let free = if others.is_empty() { "20 MiB more, and 8 MiB" } else { "18 MiB more, and 8 MiB" };
+            let free = if others.is_empty() { "20 MiB left, 8 MiB" } else { "18 MiB left on the fullest, 8 MiB" };
             assert!(refused.contains(free), "{refused}");
             assert!(admission.admit(1, Growth::default(), Some(11 << 20)).await.is_ok());
             assert!(admission.admit(1, Growth::default(), None).await.is_ok());
