@@ -21,8 +21,8 @@ impl Readiness for AgentHealth {
             |database: &DatabaseHandle| Some(format!("`{}` {}", database.name(), database.status().problem()?));
         let mut problems: Vec<String> = self.0.all().iter().filter_map(problem).collect();
         // Databases that nobody has open do not notice this.
-        if problems.is_empty() && self.0.are_without_leader() {
-            problems.push("the cluster has no leader, or is unreachable: commits wait in the WAL".to_owned());
+        if self.0.are_without_leader() {
+            problems.insert(0, "the cluster has no leader, or is unreachable: commits wait in the WAL".to_owned());
         }
         let refused = self.0.refused();
         problems.extend(refused.iter().map(|(path, problem)| format!("{} is not shipped: {problem}", path.display())));

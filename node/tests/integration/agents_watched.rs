@@ -56,12 +56,10 @@ fn an_agent_says_whether_commits_get_to_the_cluster() {
     });
     cluster.kill_node(0);
     cluster.kill_node(1);
-    let mut health = String::new();
     wait_for("the agent misses the cluster", TIMEOUT, || {
-        health = cluster.ask_agent("/healthz");
-        health.starts_with("HTTP/1.1 503")
+        let health = cluster.ask_agent("/healthz");
+        health.starts_with("HTTP/1.1 503") && health.contains("the cluster has no leader")
     });
-    assert!(health.contains("the cluster has no leader"), "{health}");
     application::write(&database, 1, Some(1));
     wait_for("a database with new commits reports it", TIMEOUT, || {
         cluster.ask_agent("/healthz").contains("`app` is waiting for the cluster: ")
