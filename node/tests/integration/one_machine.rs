@@ -473,9 +473,10 @@ fn a_machine_whose_own_data_is_damaged_continues_without_it() {
     assert!(log.contains("seawall-data@damaged, which was damaged earlier"), "{log}");
 }
 
-/// All files below `directory`. What is just being created or deleted may be missing.
+/// All files below `directory`, except those of unfinished uploads. What is just being created or deleted may be missing.
 fn files_below(directory: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    let entries = entries.filter(|path| path.extension().is_none_or(|extension| extension != "tmp"));
     entries.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
 }
 
