@@ -20,6 +20,7 @@ use tokio::sync::OnceCell;
 
 use super::client_args::Client;
 use super::error::CommandError;
+use super::overlooked::{has_file_name, overlooked_backups};
 use super::progress::TerminalProgress;
 use super::restore_sources::{BackupLocation, destinations, source_of};
 use crate::config::{DatabaseConfig, RunConfig};
@@ -59,14 +60,24 @@ pub(super) async fn restore_missing(config: &RunConfig, node: &Node) -> Result<(
     }
     patience = patience.min(RESPONSE_TIMEOUT);
     let successor = node.successor();
-    for DatabaseConfig { path, name } in wanted {
-        let is_there = disk::exists(&path).await.map_err(|error| failure(&error))?;
+    for DatabaseConfig { path, name } in &wanted {
+        let is_there = disk::exists(path).await.map_err(|error| failure(&error))?;
         // A file that can't be read is left alone.
-        if !is_there || is_blank(&path).await.unwrap_or(false) {
+        if !is_there || is_blank(path).await.unwrap_or(false) {
             // A majority of the machines has the newest state. No destination can have a newer one.
-            let is_shared = has_others && is_current().await && is_kept(node.replica(), &name);
+            let is_shared = has_others && is_current().await && is_kept(node.replica(), name);
             let locations = if is_shared { &locations[..1] } else { &locations[..] };
-            restore_one(locations, &mut patience, path, is_there, &name, &successor).await?;
+            if !restore_one(locations, &mut patience, path, is_there, name, &successor).await? {
+                let is_taken = |other: &DatabaseName| wanted.iter().any(|database| database.name == *other);
+                let look = async |location: &BackupLocation| overlooked_backups(location, (path, name), is_taken).await;
+                if let Some(found) = ask(locations, name.as_str(), &mut patience, look).await?.first() {
+                    let path = path.display();
+                    return Err(failure(&format!(
+                        "the application was not started, because {path} has no data: {found}"
+                    )));
+                }
+                tracing::info!(database = %name, path = %path.display(), "no backup found: this is a new database");
+            }
         }
     }
     Ok(())
@@ -119,14 +130,15 @@ fn has_no_tables(header: &[u8], length: u64) -> bool {
     length == 0 || (page_size == Some(length) && number(103) == Some(0))
 }
 
+/// Returns whether there is a backup.
 async fn restore_one(
     locations: &[BackupLocation],
     patience: &mut Duration,
-    path: PathBuf,
+    path: &Path,
     replaces_blank: bool,
     name: &DatabaseName,
     successor: &Successor,
-) -> Result<(), CommandError> {
+) -> Result<bool, CommandError> {
     let lineages = async |location: &BackupLocation| {
         let listing = location.source(name).list(SearchScope::Narrow).await.map_err(|error| error.to_string())?;
         let origin = |lineage: Lineage| (lineage, listing.origins.get(&lineage).cloned().unwrap_or_default());
@@ -135,14 +147,14 @@ async fn restore_one(
     let origins: BTreeMap<Lineage, Origin> =
         ask(locations, name.as_str(), patience, lineages).await?.into_iter().collect();
     if origins.is_empty() {
-        return Ok(());
+        return Ok(false);
     }
     // The file is written where a link leads to, which stays.
-    let output = followed(&path).await;
+    let output = followed(path).await;
     if let Some(directory) = output.parent() {
         disk::create_directories(directory).await.map_err(|error| failure(&error))?;
     }
-    let progress = TerminalProgress::new();
+    let progress = TerminalProgress::logging();
     let holder = format!("{}:{}", process::host_name(), path.display());
     let source = Inherited { source: source_of(locations, name), successor, database: name, holder };
     let mut options = RestoreOptions { force: replaces_blank, ..RestoreOptions::new(output) };
@@ -166,7 +178,7 @@ async fn restore_one(
                 "restored a missing database"
             );
             let origin = origins.get(&restored.position.lineage);
-            if let Some(origin) = origin.filter(|origin| is_of_other_file(origin, &path)) {
+            if let Some(origin) = origin.filter(|origin| is_of_other_file(origin, path)) {
                 tracing::warn!(
                     "{} was restored from the backups of {}. If that is another database, stop this process, delete the \
                      file, and give it another name or URL",
@@ -174,9 +186,9 @@ async fn restore_one(
                     origin.agent_label
                 );
             }
-            Ok(())
+            Ok(true)
         }
-        Ok(_) => Ok(()),
+        Ok(_) => Ok(true),
         Err(error) => {
             let message = format!("{} is missing and cannot be restored: {error}", path.display());
             Err(CommandError::failure(message))
@@ -186,7 +198,7 @@ async fn restore_one(
 
 /// Whether a lineage began with a file that is called something else than `path`. An imported one does not say.
 fn is_of_other_file(origin: &Origin, path: &Path) -> bool {
-    !origin.cluster.is_empty() && Path::new(&origin.agent_label).file_name() != path.file_name()
+    !origin.cluster.is_empty() && !has_file_name(origin, path)
 }
 
 /// Asks all places, again and again while one of them does not answer: that does not mean that it has nothing, and if
@@ -243,7 +255,10 @@ async fn ask<T>(
             )));
         }
         if !has_warned {
-            tracing::warn!(cause = silent, "waiting for all places that may have a backup of {what}");
+            tracing::warn!(
+                cause = silent,
+                "waiting for an answer from every destination that may have a backup of {what}"
+            );
             has_warned = true;
         }
         time::sleep(POLL_INTERVAL).await;

@@ -26,6 +26,7 @@ mod launch;
 mod logging;
 mod missing;
 mod node;
+mod overlooked;
 mod progress;
 mod quota_view;
 mod restore;

@@ -13,6 +13,8 @@ use super::print;
 pub(super) struct TerminalProgress {
     bar: ProgressBar,
     total: Mutex<u64>,
+    /// Whether warnings go to the log.
+    logs: bool,
 }
 
 impl TerminalProgress {
@@ -22,7 +24,12 @@ impl TerminalProgress {
         if let Ok(style) = ProgressStyle::with_template(template) {
             bar.set_style(style);
         }
-        Self { bar, total: Mutex::new(0) }
+        Self { bar, total: Mutex::new(0), logs: false }
+    }
+
+    /// For a program whose standard error is its log.
+    pub(super) fn logging() -> Self {
+        Self { logs: true, ..Self::new() }
     }
 
     /// Prints a line above the bar.
@@ -82,6 +89,6 @@ impl Progress for TerminalProgress {
     }
 
     fn warn(&self, message: &str) {
-        self.bar.suspend(|| eprintln!("seawall: {message}"));
+        self.bar.suspend(|| if self.logs { tracing::warn!("{message}") } else { eprintln!("seawall: {message}") });
     }
 }

@@ -298,7 +298,7 @@ fn an_application_is_not_started_while_nobody_can_say_whether_it_had_a_database(
     let process = run(directory.path(), &["app.db", &nobody, "--", "touch", "started"]);
     let log = directory.path().join("run.log");
     wait_for("it is said what is waited for", TIMEOUT, || {
-        std::fs::read_to_string(&log).is_ok_and(|log| log.contains("waiting for all places"))
+        std::fs::read_to_string(&log).is_ok_and(|log| log.contains("waiting for an answer from every destination"))
     });
     assert!(!directory.path().join("started").exists());
     assert!(process.terminate(TIMEOUT).success());
