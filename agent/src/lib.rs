@@ -11,8 +11,8 @@ use seawall_host::net::{Address, Credentials, Server};
 use seawall_host::task::OwnedTask;
 use seawall_host::{local, random, task, time};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Epoch, Position, Txid};
-use seawall_proto::v1::{AwaitReceiptRequest, ReleaseRequest};
+use seawall_proto::position::Epoch;
+use seawall_proto::v1::ReleaseRequest;
 
 pub mod capture;
 pub mod wal;
@@ -24,7 +24,9 @@ mod finder;
 mod fleet;
 mod leader_client;
 mod observe;
+mod placement;
 mod problem_log;
+mod receipt;
 mod roster;
 mod search;
 mod service;
@@ -36,6 +38,8 @@ mod which_cluster;
 pub use cluster_clock::ClusterClock;
 pub use databases::Databases;
 pub use leader_client::{LeaderClient, Leaderless, Refusal, Reply};
+pub use placement::Placement;
+pub use receipt::Receipt;
 pub use search::{InvalidSearch, Search};
 pub use sizes::AgentSizes;
 pub use status::{DatabaseState, DatabaseStatus};
@@ -82,8 +86,8 @@ pub struct AgentConfig {
     pub sizes: AgentSizes,
     /// Its credentials for nodes; without them, it calls nodes in plain text.
     pub credentials: Option<Arc<dyn Credentials>>,
-    /// Whether another machine may have the databases now: then a missing file is nothing to warn about.
-    pub may_lack_files: bool,
+    /// Where it runs.
+    pub placement: Placement,
 }
 
 /// Why an agent did not start.
@@ -113,24 +117,11 @@ pub enum SyncError {
     #[error("the agent is shutting down")]
     Stopped,
     /// The cluster did not say what the destinations have.
-    #[error("the data is on a majority of nodes, but it is unknown whether the destinations have it: {0}")]
+    #[error("the commits are acknowledged, but it is unknown whether the destinations have them: {0}")]
     Cluster(String),
     /// Not all destinations have it yet.
-    #[error("the data is on a majority of nodes, but not at every requested destination: {0}")]
+    #[error("the commits are acknowledged, but not at every requested destination: {0}")]
     NotReached(String),
-}
-
-/// What is known to be safe.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Receipt {
-    /// The uuid of the cluster that has it; empty if its nodes are too old to say.
-    pub cluster: Bytes,
-    /// The state that a majority of nodes has on disk.
-    pub position: Position,
-    /// The epoch it was shipped under.
-    pub epoch: Epoch,
-    /// What each requested destination has, by name.
-    pub destinations: BTreeMap<String, Txid>,
 }
 
 /// A running agent. Dropping it stops it at once.
@@ -179,10 +170,11 @@ impl Agent {
         );
         fleet.follow(config.databases, config.searches);
         let handle = fleet.handle();
-        let logging = task::spawn_owned(log_problems(databases.clone(), config.may_lack_files));
+        let may_lack_files = config.placement == Placement::AmongMachines;
+        let logging = task::spawn_owned(log_problems(databases.clone(), may_lack_files));
         let tasks = vec![keeping_time, attending, logging, task::spawn_owned(fleet.run())];
         let server = match config.socket {
-            Some(path) => Some(service::serve(path, databases.clone()).await?),
+            Some(path) => Some(service::serve(path, databases.clone(), config.placement).await?),
             None => None,
         };
         Ok(Self { id: agent_id, databases, fleet: handle, tasks, server })
@@ -362,39 +354,5 @@ impl DatabaseHandle {
                 receipt = self.sync().await?;
             }
         }
-    }
-
-    /// Waits for at most `timeout` until these destinations (all of them if none is given) have what `receipt` is for.
-    ///
-    /// # Errors
-    /// [`SyncError`] says what is missing.
-    pub async fn await_receipt(
-        &self,
-        mut receipt: Receipt,
-        destinations: &[String],
-        timeout: Duration,
-    ) -> Result<Receipt, SyncError> {
-        let request = AwaitReceiptRequest {
-            database: self.name.to_string(),
-            lineage: receipt.position.lineage.0,
-            txid: receipt.position.txid.0,
-            destinations: destinations.to_vec(),
-            timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
-        };
-        let mut cluster = self.cluster.pinned_to(&receipt.cluster);
-        let there = cluster.await_receipt(&request).await.map_err(|error| SyncError::Cluster(error.to_string()))?;
-        if !there.reached {
-            let standing = |(name, txid): (&String, &u64)| {
-                let cause = there.errors.get(name).map_or(String::new(), |cause| format!(" ({cause})"));
-                format!("{name} holds transaction {txid} of {}{cause}", request.txid)
-            };
-            // Include those that have it, so that the caller sees which do not.
-            let mut all: Vec<String> = there.destinations.iter().map(standing).collect();
-            let unknown = there.errors.iter().filter(|(name, _)| !there.destinations.contains_key(*name));
-            all.extend(unknown.map(|(name, cause)| format!("{name}: {cause}")));
-            return Err(SyncError::NotReached(all.join("; ")));
-        }
-        receipt.destinations = there.destinations.into_iter().map(|(name, txid)| (name, Txid(txid))).collect();
-        Ok(receipt)
     }
 }

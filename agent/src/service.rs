@@ -11,7 +11,7 @@ use seawall_proto::v1::{SyncRequest, SyncResponse};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
-use crate::{Databases, SyncError};
+use crate::{Databases, Placement, SyncError};
 
 /// How long a sync may take if the caller does not say.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -21,11 +21,12 @@ const NAMES_SHOWN: usize = 10;
 
 struct Service {
     databases: Databases,
+    placement: Placement,
 }
 
 /// Answers at `path` until the server is dropped.
-pub(crate) async fn serve(path: PathBuf, databases: Databases) -> io::Result<Server> {
-    let routes = Routes::new(AgentServer::new(Service { databases }));
+pub(crate) async fn serve(path: PathBuf, databases: Databases, placement: Placement) -> io::Result<Server> {
+    let routes = Routes::new(AgentServer::new(Service { databases, placement }));
     net::serve(Address::Unix(path), routes, ServeOptions::default()).await
 }
 
@@ -49,6 +50,8 @@ impl agent_server::Agent for Service {
             Ok(Ok(receipt)) => {
                 let left = deadline - time::Instant::now();
                 match request.receipt.as_str() {
+                    // The majority may be this machine alone.
+                    "" if self.placement != Placement::Apart => Ok(database.await_safety(receipt, left).await),
                     "" | "quorum" => Ok(Ok(receipt)),
                     "all" => Ok(database.await_receipt(receipt, &[], left).await),
                     destination => Ok(database.await_receipt(receipt, &[destination.to_owned()], left).await),

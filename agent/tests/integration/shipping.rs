@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rusqlite::Connection;
-use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig, DatabaseState, StartError};
+use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig, DatabaseState, Placement, StartError};
 use seawall_host::net::{Address, Channel, ChannelOptions};
 use seawall_host::{task, time};
 use seawall_proto::database_name::DatabaseName;
@@ -31,7 +31,7 @@ fn config(fake: &Fake, path: &Path, take_over: bool) -> AgentConfig {
         searches: Vec::new(),
         sizes: AgentSizes::default(),
         credentials: None,
-        may_lack_files: false,
+        placement: Placement::Apart,
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig, SyncError};
+use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig, Placement, SyncError};
 use seawall_host::World;
 use seawall_host::disk::Disk;
 use seawall_host::net::Network;
@@ -105,7 +105,7 @@ async fn what_an_emptied_node_took_in_goes_to_the_others_once_they_are_back() {
         searches: Vec::new(),
         sizes: AgentSizes::default(),
         credentials: None,
-        may_lack_files: false,
+        placement: Placement::Apart,
     });
     let agent = agent.await.unwrap();
     let database = agent.databases().all().remove(0);

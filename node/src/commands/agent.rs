@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig, Search};
+use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig, Placement, Search};
 use seawall_host::net::Server;
 use seawall_host::process;
 use seawall_proto::database_name::DatabaseName;
@@ -47,7 +47,7 @@ impl AgentArgs {
         // Listen from the start, or SIGHUP would end the program.
         let hang_ups = process::hang_ups();
         let ClaimArgs { take_over, new_lineage } = &self.claim;
-        let mut agent = RunningAgent::start(config.clone(), *take_over, new_lineage, false).await?;
+        let mut agent = RunningAgent::start(config.clone(), *take_over, new_lineage, Placement::Apart).await?;
         let reload = async || {
             let new = config::AgentConfig::load(&self.config, &process_environment).await?;
             let client = Client::open(&new.client).await?;
@@ -71,12 +71,12 @@ pub(super) struct RunningAgent {
 
 impl RunningAgent {
     /// Starts the agent of this process. It becomes the writer of all its databases if it is to `take_over`, and its copies of
-    /// `new_lineage` become the newest states. If it `may_lack_files`, another machine may have the databases.
+    /// `new_lineage` become the newest states.
     pub(super) async fn start(
         config: config::AgentConfig,
         take_over: bool,
         new_lineage: &[DatabaseName],
-        may_lack_files: bool,
+        placement: Placement,
     ) -> Result<Self, CommandError> {
         let (databases, searches) = databases_of(&config, take_over, new_lineage);
         let client = Client::open(&config.client).await?;
@@ -91,7 +91,7 @@ impl RunningAgent {
             searches,
             sizes: AgentSizes { wal_bytes: config.wal_limit, ..AgentSizes::default() },
             credentials: client.credentials(),
-            may_lack_files,
+            placement,
         });
         let agent = agent.await.map_err(|error| failure(&error))?;
         let http = match http {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures::future::{Either, select};
+use seawall_agent::Placement;
 use seawall_host::real::Application;
 use seawall_host::{disk, process};
 use seawall_server::node::{Node, NodeSizes};
@@ -43,7 +44,7 @@ pub(super) struct RunArgs {
     /// The configuration file, a seawall.yml or a litestream.yml [default: seawall.yml].
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Which of `machines` this is, if its addresses do not tell.
+    /// Which of `machines` this is, if that cannot be detected.
     #[arg(long, value_name = "HOST", env = "SEAWALL_MACHINE")]
     machine: Option<String>,
     #[command(flatten)]
@@ -188,7 +189,8 @@ async fn start(
     }
     // Nobody else can ship to a single machine: an agent that it still knows is the previous one, which has died.
     let take_over = is_alone || claim.take_over;
-    let agent = RunningAgent::start(config.agent.clone(), take_over, &claim.new_lineage, !is_alone).await?;
+    let placement = if is_alone { Placement::SingleMachine } else { Placement::AmongMachines };
+    let agent = RunningAgent::start(config.agent.clone(), take_over, &claim.new_lineage, placement).await?;
     Ok((node, agent))
 }
 

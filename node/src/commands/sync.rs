@@ -24,6 +24,9 @@ use crate::config::{DEFAULT_SOCKET, RunConfig, process_environment};
 
 /// How much longer than its time-out the agent may take, to say that it has passed.
 const ANSWER_MARGIN: Duration = Duration::from_secs(2);
+/// How long to wait for an agent that may have been started a moment ago.
+const START_TIME: Duration = Duration::from_secs(5);
+const START_POLL: Duration = Duration::from_millis(50);
 
 /// Make the local agent ship everything committed so far, and wait for a receipt.
 #[derive(Args)]
@@ -33,9 +36,10 @@ pub(super) struct SyncArgs {
     socket: Option<PathBuf>,
     /// The database's name in the cluster.
     database: DatabaseName,
-    /// What to wait for: `quorum` (a majority of nodes), `all` destinations too, or one destination's name.
-    #[arg(long, value_name = "quorum|all|DESTINATION", default_value = "quorum")]
-    receipt: String,
+    /// What to wait for: `quorum` (a majority of nodes), `all` destinations too, or one destination's name
+    /// [default: quorum; on a single machine, any one destination].
+    #[arg(long, value_name = "quorum|all|DESTINATION")]
+    receipt: Option<String>,
     /// How long to wait, such as 500ms, 30s, 5m.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "30s")]
     timeout: Duration,
@@ -78,16 +82,24 @@ impl SyncArgs {
     pub(super) async fn run(self) -> Result<(), CommandError> {
         let timeout_ms = u32::try_from(self.timeout.as_millis())
             .map_err(|_| CommandError::usage("--timeout: must be at most 49 days"))?;
-        let socket = match self.socket {
-            Some(socket) => socket,
-            None => own_socket().await?,
+        let receipt = self.receipt.unwrap_or_default();
+        let request = SyncRequest { database: self.database.to_string(), receipt, timeout_ms };
+        let started_by = time::Instant::now() + self.timeout.min(START_TIME);
+        let (shown, answer) = loop {
+            let socket = match &self.socket {
+                Some(socket) => socket.clone(),
+                None => own_socket().await?,
+            };
+            let socket = std::path::absolute(&socket).unwrap_or(socket);
+            let shown = socket.display().to_string();
+            let mut client = AgentClient::new(Channel::new(&Address::Unix(socket), ChannelOptions::default()));
+            let answer = time::timeout(self.timeout + ANSWER_MARGIN, client.sync(request.clone())).await;
+            let is_absent = matches!(&answer, Ok(Err(status)) if status.code() == Code::Unavailable);
+            if !is_absent || time::Instant::now() >= started_by {
+                break (shown, answer);
+            }
+            time::sleep(START_POLL).await;
         };
-        let socket = std::path::absolute(&socket).unwrap_or(socket);
-        let shown = socket.display().to_string();
-        let channel = Channel::new(&Address::Unix(socket), ChannelOptions::default());
-        let request = SyncRequest { database: self.database.to_string(), receipt: self.receipt, timeout_ms };
-        let mut client = AgentClient::new(channel);
-        let answer = time::timeout(self.timeout + ANSWER_MARGIN, client.sync(request)).await;
         let answer = match answer {
             Ok(Ok(answer)) => SyncView::from(answer.into_inner()),
             Ok(Err(status)) if status.code() == Code::Unavailable => {

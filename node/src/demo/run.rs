@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig};
+use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig, Placement};
 use seawall_destination::InvalidDestination;
 use seawall_destination::{self as destination, DestinationOptions};
 use seawall_host::net::{Address, ChannelOptions};
@@ -125,7 +125,7 @@ async fn demonstrate(directory: &Path, seconds: u64, say: &(dyn Fn(&str) + Send 
         searches: Vec::new(),
         sizes: AgentSizes::default(),
         credentials: None,
-        may_lack_files: false,
+        placement: Placement::Apart,
     })
     .await?;
     let handle = agent.databases().get(&name).expect("it was configured");

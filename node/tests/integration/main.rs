@@ -54,6 +54,7 @@ mod security_tokens;
 mod status_page;
 mod support;
 mod take_over;
+mod vanishing_disks;
 mod verification;
 mod verify_objects;
 mod which_cluster;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use seawall_agent::{AgentConfig, DatabaseConfig};
+use seawall_agent::{AgentConfig, DatabaseConfig, Placement};
 
 use super::hosts::any_host;
 use super::{draw, strike, wait};
@@ -66,7 +66,7 @@ async fn elsewhere(stage: &Stage, host: &Host) -> Result<(), SourceError> {
         searches: Vec::new(),
         sizes,
         credentials: None,
-        may_lack_files: false,
+        placement: Placement::Apart,
     });
     wait(500..8_000).await;
     if alone {

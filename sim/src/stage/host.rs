@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig, DatabaseHandle};
+use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig, DatabaseHandle, Placement};
 use seawall_proto::database_name::DatabaseName;
 
 use super::acknowledge::{Acknowledgements, acknowledge, acknowledge_in_turns};
@@ -89,7 +89,7 @@ impl Host {
             searches: Vec::new(),
             sizes,
             credentials: None,
-            may_lack_files: false,
+            placement: Placement::Apart,
         };
         let sources = self.application.sources().to_vec();
         // The handles of the previous agent are no longer valid.

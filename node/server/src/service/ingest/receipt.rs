@@ -43,7 +43,10 @@ impl Shared {
         let database: DatabaseName = request.database.parse().map_err(|error| invalid(&error))?;
         let (lineage, txid) = (Lineage(request.lineage), Txid(request.txid));
         let configured = self.fanout.destinations().names();
-        let wanted = if request.destinations.is_empty() { configured.clone() } else { request.destinations };
+        let mut wanted = if request.destinations.is_empty() { configured.clone() } else { request.destinations };
+        if request.until_safe && self.replica.cluster().members.iter().filter(|member| member.is_voter).count() > 1 {
+            wanted.clear();
+        }
         let unknown = wanted.iter().filter(|name| !configured.contains(name));
         let unknown =
             unknown.map(|name| (name.clone(), format!("no such destination; there are: {}", configured.join(", "))));
@@ -66,7 +69,8 @@ impl Shared {
                 return Err(Status::failed_precondition(format!("`{database}` has moved on to another lineage")));
             }
             let errors = |name: &str| self.fanout.last_error(&database, name);
-            let receipt = receipt(Some(&view), lineage, txid, &wanted, errors);
+            let mut receipt = receipt(Some(&view), lineage, txid, &wanted, errors);
+            receipt.reached |= request.until_safe && receipt.destinations.values().any(|has| *has >= txid.0);
             if receipt.reached || self.fanout.is_fenced_off(&database, &wanted) {
                 return Ok(Outcome::Receipt(receipt));
             }

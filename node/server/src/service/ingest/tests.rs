@@ -281,6 +281,7 @@ async fn a_receipt_closes_the_window_and_names_what_is_wrong() {
         txid: txid.0,
         destinations: destinations.iter().map(|name| (*name).to_owned()).collect(),
         timeout_ms,
+        until_safe: false,
     };
     let mut receipt = async |request| match client.await_receipt(request).await.unwrap().into_inner().outcome {
         Some(v1::await_receipt_response::Outcome::Receipt(receipt)) => receipt,

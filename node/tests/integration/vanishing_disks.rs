@@ -1,0 +1,82 @@
+//! A single machine whose disk vanishes: what it promised before, and what the next one starts with.
+
+use std::path::Path;
+use std::process::{Command, Output};
+
+use crate::one_machine::run;
+use crate::support::application::{self, Contents};
+use crate::support::stdout;
+
+const SEED: u64 = 23;
+
+fn seawall_in(directory: &Path, arguments: &[&str]) -> Output {
+    std::fs::create_dir_all(directory).unwrap();
+    Command::new(env!("CARGO_BIN_EXE_seawall")).args(arguments).current_dir(directory).output().unwrap()
+}
+
+/// Why the application, which would create a file called `started`, was not started.
+fn refusal(directory: &Path, output: Output) -> String {
+    let log = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success() && !directory.join("started").exists(), "{log}");
+    log
+}
+
+#[test]
+fn a_plain_sync_waits_until_one_destination_has_the_commits() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    let yaml = "databases: [ { path: app.db, name: app } ]\n\
+                destinations: [ { name: broken, url: \"file://file/backups\" },\n  \
+                { name: slow, url: \"file://backups\", upload-interval: 1h } ]\n";
+    std::fs::write(path("seawall.yml"), yaml).unwrap();
+    std::fs::write(path("file"), "this is no directory").unwrap();
+    application::create(&path("app.db"));
+    let process = run(directory.path(), &[]);
+    for _ in 0..2 {
+        application::write(&path("app.db"), SEED, Some(5));
+        // The first one may come before the agent has its socket.
+        stdout(&seawall_in(directory.path(), &["sync", "app"]));
+    }
+    process.kill();
+    stdout(&seawall_in(directory.path(), &["restore", "-o", "copy.db", "file://backups/app"]));
+    Contents::read(&path("copy.db")).unwrap().assert_equals(&Contents::after(SEED, 10), "what the last sync promised");
+}
+
+#[test]
+fn the_application_does_not_start_empty_next_to_a_replica_of_litestream() {
+    let directory = tempfile::tempdir().unwrap();
+    let (kept, machine) =
+        (Path::new(env!("CARGO_MANIFEST_DIR")).join("litestream/tests"), directory.path().join("new"));
+    let replica = directory.path().join("app");
+    assert!(Command::new("cp").arg("-r").arg(kept.join("replica")).arg(&replica).status().unwrap().success());
+    let url = format!("file://{}", replica.display());
+    let start = || seawall_in(&machine, &["run", "app.db", &url, "--", "touch", "started"]);
+
+    let log = refusal(&machine, start());
+    let advice = log.lines().find_map(|line| line.split_once("start again: seawall ")).expect(&log).1;
+    stdout(&seawall_in(&machine, &advice.split(' ').collect::<Vec<_>>()));
+    stdout(&start());
+    assert!(std::fs::read(machine.join("app.db")).unwrap() == std::fs::read(kept.join("restored/19.db")).unwrap());
+}
+
+#[test]
+fn the_application_does_not_start_empty_because_its_database_got_another_name() {
+    let directory = tempfile::tempdir().unwrap();
+    let (old, new) = (directory.path().join("old"), directory.path().join("new"));
+    for machine in [&old, &new] {
+        std::fs::create_dir(machine).unwrap();
+    }
+    application::create(&old.join("app.db"));
+    application::write(&old.join("app.db"), SEED, Some(5));
+    stdout(&seawall_in(&old, &["run", "app.db", "file://../backups/app", "--", "true"]));
+    let start = |databases: &str| {
+        let yaml = format!("databases: [ {databases} ]\ndestinations: [ \"file://../backups\" ]\n");
+        std::fs::write(new.join("seawall.yml"), yaml).unwrap();
+        seawall_in(&new, &["run", "--", "touch", "started"])
+    };
+
+    let log = refusal(&new, start("app.db"));
+    assert!(log.contains("call the database `app` and not `app.db`"), "{log}");
+    stdout(&start("{ path: app.db, name: app }"));
+    Contents::read(&new.join("app.db")).unwrap().assert_equals(&Contents::after(SEED, 5), "under its old name");
+}
