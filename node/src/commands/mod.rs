@@ -41,6 +41,7 @@ mod source_args;
 mod status;
 mod sync;
 mod token;
+mod used_destinations;
 mod verify;
 mod version;
 

@@ -16,6 +16,7 @@ use seawall_server::security::check_node;
 use super::check::print_checked;
 use super::error::CommandError;
 use super::set_aside::set_aside;
+use super::used_destinations;
 use crate::config::{NodeConfig, fixed, load_node, process_environment};
 use crate::live_settings::LiveSettings;
 use crate::page::pages;
@@ -77,6 +78,8 @@ pub(super) async fn start(
     loop {
         let parts = NodeParts::new(&config, SledKv::opener());
         let mut parts = parts.map_err(|error| CommandError::failure(error.to_string()))?;
+        let marked = used_destinations::mark(&config, &parts.destinations).await;
+        marked.map_err(|error| CommandError::failure(format!("cannot use the data directory: {error}")))?;
         (parts.metrics, parts.pages) = (Some(metrics.clone()), Some(pages(&config, file)));
         (parts.sizes, parts.is_single_machine) = (sizes.clone(), is_single_machine);
         let error = match Node::start(config.clone(), parts).await {

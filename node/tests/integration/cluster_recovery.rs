@@ -219,3 +219,39 @@ fn databases_that_only_the_destinations_have_are_restored_through_the_new_cluste
     application::write(&database, SEED, Some(10));
     compare(&cluster, &database);
 }
+
+/// Loses the only node, and continues from the destinations. The new node is not started.
+fn lose_and_recover(cluster: &mut Cluster) {
+    cluster.kill_node(0);
+    fs::remove_dir_all(cluster.path("n1")).unwrap();
+    stdout(&recover(cluster, 0, &["--from-destinations", "--yes"]));
+}
+
+#[test]
+fn a_recovered_cluster_does_not_take_directories_that_are_not_mounted_for_empty() {
+    let mut cluster = Cluster::new(1, "");
+    let database = cluster.ship();
+    application::write(&database, SEED, Some(5));
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.take_agent().kill();
+    lose_and_recover(&mut cluster);
+    let unmount = |name: &str| fs::rename(cluster.path(name), cluster.path(&format!("{name}.away"))).unwrap();
+    let copy = cluster.path("copy.db");
+    let restore = |sources: &[String]| {
+        let options = ["restore", "--force", "--if-replica-exists", "-o", copy.to_str().unwrap()];
+        seawall(options.into_iter().chain(sources.iter().map(String::as_str)))
+    };
+
+    unmount("one");
+    let directories = ["one", "two"].map(|name| format!("file://{}/app", cluster.path(name).display()));
+    let output = restore(&directories);
+    assert!(output.status.success() && String::from_utf8_lossy(&output.stderr).contains("mounted?"), "{output:?}");
+
+    unmount("two");
+    cluster.start_node_again(0);
+    cluster.wait_for_leader();
+    refused(&restore(&[format!("seawall://{}/app", cluster.address(0))]), "mount it again");
+    cluster.start_agent();
+    cluster.sync_until_done("app", "quorum", TIMEOUT);
+    assert!(cluster.sync("app", "all", "2s").is_err() && !cluster.path("one").exists());
+}

@@ -106,6 +106,8 @@ impl ClusterSource {
                 // The node does not have the database: that is an answer, not a failure.
                 Err(status) if status.code() == Code::NotFound => {
                     answered += 1;
+                    destinations_seen |= wide;
+                    listing.unlisted.clear();
                     continue;
                 }
                 Err(status) => {
@@ -115,8 +117,12 @@ impl ClusterSource {
             };
             answered += 1;
             destinations_seen |= wide && answer.unreachable.is_empty();
-            let unreachable = answer.unreachable.iter();
-            listing.warnings.extend(unreachable.map(|(name, cause)| format!("destination {name}: {cause}")));
+            let unreachable = answer.unreachable.iter().map(|(name, cause)| format!("destination {name}: {cause}"));
+            listing.warnings.extend(unreachable.clone());
+            if wide && answer.head.is_none() {
+                // One node that reaches all destinations is enough.
+                listing.unlisted = unreachable.collect();
+            }
             self.add(&mut listing, node, &answer);
             if after.is_some() {
                 self.informant.store(node, Ordering::Relaxed);

@@ -34,7 +34,17 @@ impl MultiSource {
     async fn list_all(&self, scope: SearchScope) -> Result<Listing, SourceError> {
         let limit = if scope == SearchScope::Wide { LIST_WIDE_TIMEOUT } else { LIST_TIMEOUT };
         let listings = self.sources.iter().map(|source| within(limit, source.as_ref(), source.list(scope)));
-        self.merged(join_all(listings).await.into_iter().enumerate())
+        let listings = join_all(listings).await;
+        let is_empty = |listing: &Result<Listing, _>| listing.as_ref().is_ok_and(|it| it.objects.is_empty());
+        let empty = self.sources.iter().zip(&listings).filter(|(_, listing)| is_empty(listing));
+        let directories = empty.map(|(source, _)| source.describe()).filter(|url| url.starts_with("file://"));
+        let warnings: Vec<_> = directories.map(|url| format!("{url} has no backups: is it mounted?")).collect();
+        let mut merged = self.merged(listings.into_iter().enumerate())?;
+        // A cluster knows the newest state. Without one, that directory may have had a newer one than the others.
+        if merged.head.is_none() && !merged.objects.is_empty() {
+            merged.warnings.extend(warnings);
+        }
+        Ok(merged)
     }
 
     /// Lists what follows `reached`, according to the first source that can be listed.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use seawall_destination::Destination;
 use seawall_host::probe::sometimes;
 use seawall_host::time;
 use seawall_proto::checksum::Checksum;
@@ -27,7 +28,7 @@ use tonic::{Request, Response, Status};
 use self::described::Described;
 use self::pieces::{GROUP_BYTES, PieceStream, described, group, window};
 use crate::fanout::Destinations;
-use crate::restore::{DestinationSource, Origins, RestoreSource, SourceObject, list_all};
+use crate::restore::{DestinationSource, Origins, RestoreSource, SourceObject, list_all, list_segments};
 use crate::security::Caller;
 
 /// The name under which a node offers its own image and log.
@@ -251,6 +252,22 @@ impl RestoreService {
     }
 }
 
+/// The objects and origins of a database at a destination, or why a node cannot serve them. If the database `is_known`
+/// to the cluster, it has some there.
+async fn list_readable(
+    destination: &dyn Destination,
+    name: &DatabaseName,
+    is_known: bool,
+) -> Result<(Vec<(ObjectName, u64)>, Origins), String> {
+    if destination.encryption().is_none() {
+        return list_all(destination, name, &Origins::new()).await.map_err(|error| error.to_string());
+    }
+    if is_known || !list_segments(destination, name).await.map_err(|error| error.to_string())?.is_empty() {
+        return Err(ENCRYPTED.to_owned());
+    }
+    Ok(Default::default())
+}
+
 fn parse_database(name: &str) -> Result<DatabaseName, Status> {
     name.parse()
         .map_err(|error: seawall_proto::database_name::InvalidDatabaseName| Status::invalid_argument(error.to_string()))
@@ -285,17 +302,14 @@ impl v1::restore_server::Restore for RestoreService {
         }
         if request.include_destinations {
             let destinations = self.destinations.list();
+            let is_known = answer.head.is_some();
             let listings = destinations.iter().map(|named| {
                 let name = &name;
                 async move {
-                    if named.destination.encryption().is_some() {
-                        return (named, Err(ENCRYPTED.to_owned()));
-                    }
-                    let unknown = Origins::new();
-                    let listing = list_all(named.destination.as_ref(), name, &unknown);
+                    let listing = list_readable(named.destination.as_ref(), name, is_known);
                     let listing = time::timeout(LIST_TIMEOUT, listing).await;
                     let late = |_| Err(format!("it did not list its objects within {LIST_TIMEOUT:?}"));
-                    (named, listing.map_or_else(late, |listing| listing.map_err(|error| error.to_string())))
+                    (named, listing.unwrap_or_else(late))
                 }
             });
             for (named, listing) in futures::future::join_all(listings).await {
@@ -317,7 +331,8 @@ impl v1::restore_server::Restore for RestoreService {
                 }
             }
         }
-        if answer.head.is_none() && answer.objects.is_empty() {
+        // A destination that does not answer may have it from an earlier cluster.
+        if answer.head.is_none() && answer.objects.is_empty() && answer.unreachable.is_empty() {
             return Err(Status::not_found(format!("the cluster has no database `{name}`")));
         }
         if answer.objects.len() > MAX_OBJECTS {

@@ -32,6 +32,7 @@ use crate::commands::cluster_call::table;
 use crate::commands::destination_args::read_identities;
 use crate::commands::error::CommandError;
 use crate::commands::run::join;
+use crate::commands::used_destinations;
 use crate::commands::{print, print_json};
 use crate::config::{ClusterConfig, Machines, NodeConfig, load_cluster, process_environment};
 
@@ -215,6 +216,7 @@ impl RecoverArgs {
             confirm(&config.cluster_name, "all that the cluster had").await?;
         }
         refound(options, cluster).await.map_err(|error| CommandError::failure(error.to_string()))?;
+        used_destinations::record(config).await.map_err(|error| CommandError::failure(error.to_string()))?;
         self.done(config, databases)
     }
 
