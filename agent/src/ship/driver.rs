@@ -71,6 +71,8 @@ pub(crate) struct Driver {
     waiting: Waiting,
     /// The pause between two checks of a copy that is not followed: each check reads all of it.
     refusals: Backoff,
+    /// The file as it was when the cluster last said that it follows another one.
+    superseded: Option<IdentifiedFile>,
     /// Set while nobody has the database open.
     suspended: Option<Box<Suspended>>,
 }
@@ -87,6 +89,7 @@ impl Driver {
             shared,
             waiting: Waiting::default(),
             refusals: Backoff::new(REFUSED_PAUSE, MAX_REFUSED_PAUSE),
+            superseded: None,
             suspended: None,
         }
     }
@@ -345,7 +348,7 @@ impl Driver {
         checksum: Option<Checksum>,
     ) -> Result<Option<Granted>, End> {
         let before = self.shared.status().epoch;
-        let request = ClaimRequest {
+        let mut request = ClaimRequest {
             file,
             noted,
             checksum: checksum.map(|checksum| checksum.0),
@@ -354,11 +357,14 @@ impl Driver {
             agent_id: self.config.agent_id,
             agent_label: self.config.label.clone(),
             take_over: self.take_over,
+            is_superseded: false,
         };
         loop {
+            request.is_superseded = self.superseded == Some((file, noted));
             let problem = match self.cluster.claim(&request).await {
                 Ok(Outcome::Granted(granted)) => {
                     (self.take_over, self.new_lineage) = (false, false);
+                    self.superseded = None;
                     self.refusals.reset();
                     self.shared.update(|status| status.epoch = Epoch(granted.epoch));
                     return Ok(Some(granted));
@@ -366,6 +372,7 @@ impl Driver {
                 Ok(Outcome::OtherCopy(_)) if checksum.is_none() => return Ok(None),
                 Ok(Outcome::OtherCopy(other)) => {
                     sometimes("copy refused that does not continue the newest state");
+                    self.superseded = Some((file, noted));
                     self.set(DatabaseState::Refused, other_copy::describe(&self.config.name, &other));
                     self.shared.end_turn();
                     time::sleep(random::jitter(self.refusals.next_wait())).await;
@@ -378,6 +385,8 @@ impl Driver {
                     )));
                 }
                 Ok(Outcome::Held(held)) => {
+                    // An agent with the same label is the previous one here, which has died.
+                    self.superseded = (held.agent_label != self.config.label).then_some((file, noted));
                     self.shared.end_turn();
                     format!(
                         "`{}` is shipped by another agent, {} (epoch {}): stop that agent, or start this one with \

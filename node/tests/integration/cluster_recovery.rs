@@ -255,3 +255,32 @@ fn a_recovered_cluster_does_not_take_directories_that_are_not_mounted_for_empty(
     cluster.sync_until_done("app", "quorum", TIMEOUT);
     assert!(cluster.sync("app", "all", "2s").is_err() && !cluster.path("one").exists());
 }
+
+#[test]
+fn a_copy_that_was_refused_does_not_become_the_newest_by_the_loss_of_the_cluster() {
+    let mut cluster = Cluster::new(1, "");
+    let old = cluster.ship();
+    application::write(&old, SEED, Some(5));
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.take_agent().kill();
+    let moved = cluster.path("moved.db");
+    fs::rename(cluster.restore(&format!("seawall://{}/app", cluster.address(0)), &[]).unwrap(), &moved).unwrap();
+    application::write(&moved, SEED, Some(5));
+    cluster.move_database(moved.clone());
+    cluster.start_agent();
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.take_agent().terminate(TIMEOUT);
+    cluster.move_database(old);
+    cluster.start_agent();
+    says(&cluster, "agent", "transactions and");
+
+    lose_and_recover(&mut cluster);
+    cluster.start_node_again(0);
+    wait_for("the new cluster refuses it too", TIMEOUT, || {
+        cluster.sync("app", "quorum", "1s").unwrap_err().contains("it was from another file")
+    });
+    cluster.take_agent().kill();
+    cluster.move_database(moved.clone());
+    cluster.start_agent();
+    compare(&cluster, &moved);
+}

@@ -139,6 +139,10 @@ impl Shared {
         let view = self.replica.database(&database);
         let is_same_file = is_same_file(view.as_ref().and_then(|view| view.file), request.file);
         match view {
+            // The cluster before this one was lost. Being the first to ask must not make an old copy the newest state.
+            None if request.is_superseded && !request.new_lineage && !mutant("old-copy-followed") => {
+                return Ok(Outcome::OtherCopy(claim_response::OtherCopy::default()));
+            }
             None => {
                 let admitted = self.quotas.admit_new(&database);
                 admitted.map_err(|error| Status::resource_exhausted(error.to_string()))?;
