@@ -2,12 +2,14 @@
 
 use std::path::Path;
 use std::process::{Command, Output};
+use std::time::Duration;
 
 use crate::one_machine::run;
 use crate::support::application::{self, Contents};
-use crate::support::stdout;
+use crate::support::{stdout, wait_for};
 
 const SEED: u64 = 23;
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 fn seawall_in(directory: &Path, arguments: &[&str]) -> Output {
     std::fs::create_dir_all(directory).unwrap();
@@ -79,4 +81,33 @@ fn the_application_does_not_start_empty_because_its_database_got_another_name() 
     assert!(log.contains("call the database `app` and not `app.db`"), "{log}");
     stdout(&start("{ path: app.db, name: app }"));
     Contents::read(&new.join("app.db")).unwrap().assert_equals(&Contents::after(SEED, 5), "under its old name");
+}
+
+#[test]
+fn a_history_that_the_new_one_builds_on_is_missed_long_before_the_next_verification() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    // It is verified within the first minute, and then listed every three seconds.
+    let yaml = "databases: [ { path: app.db, name: app } ]\n\
+                destinations: [ { name: backups, url: \"file://backups\", verify-interval: 5m } ]\n";
+    std::fs::write(path("seawall.yml"), yaml).unwrap();
+    application::create(&path("app.db"));
+    let fill = "CREATE TABLE filler (bytes BLOB); INSERT INTO filler VALUES (randomblob(5000000))";
+    rusqlite::Connection::open(path("app.db")).unwrap().execute_batch(fill).unwrap();
+    stdout(&seawall_in(directory.path(), &["run", "--", "true"]));
+    let lineages = || std::fs::read_dir(path("backups/app")).unwrap().map(|entry| entry.unwrap().path());
+    let first = lineages().find(|lineage| lineage.join("origin").exists()).unwrap();
+    std::fs::remove_dir_all(path("seawall-data")).unwrap();
+
+    let _process = run(directory.path(), &[]);
+    stdout(&seawall_in(directory.path(), &["sync", "app"]));
+    wait_for("the first verification", TIMEOUT, || {
+        let status = seawall_in(directory.path(), &["status", "--json"]).stdout;
+        let status: serde_json::Value = serde_json::from_slice(&status).unwrap();
+        status["databases"][0]["destinations"][0]["verification"]["ok"] == true
+    });
+    std::fs::remove_dir_all(first).unwrap();
+    let restore = || seawall_in(directory.path(), &["restore", "-o", "copy.db", "file://backups/app"]);
+    wait_for("a snapshot replaces it", TIMEOUT, || restore().status.success());
+    assert!(lineages().any(|lineage| lineage.join("snapshot").exists()));
 }

@@ -41,6 +41,8 @@ pub(super) struct Lost {
     pub(super) holes: Vec<Hole>,
     /// Whether the newest snapshot is missing.
     pub(super) snapshot: bool,
+    /// Whether the state of another lineage that this one begins with is missing, and no snapshot replaces it.
+    pub(super) base: bool,
     /// The newest transaction that is there, if the cluster itself has lost it; otherwise 0.
     pub(super) by_cluster: Txid,
 }
@@ -90,7 +92,7 @@ pub(super) fn lost(names: &[ObjectName], expected: &Expected) -> Lost {
     if next <= watermark {
         holes.push(Hole { first: next, last: watermark });
     }
-    Lost { holes, snapshot: lacks_snapshot, by_cluster: Txid::NONE }
+    Lost { holes, snapshot: lacks_snapshot, ..Lost::default() }
 }
 
 /// The newest transaction among `names`, if it is newer than the cluster's `head`; otherwise 0. `names` must have been

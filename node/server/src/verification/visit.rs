@@ -24,7 +24,7 @@ use super::repairer::{Kind, Repairer};
 use crate::restore::plan::{self, Goal, Plan};
 use crate::restore::{
     ChainFault, DestinationSource, FaultCause, Listing, RestoreSource, SearchScope, SourceError, SourceObject, When,
-    borrowed, competing_lineages, list_segments, prove_chain,
+    borrowed, competing_lineages, list_segments, prove_chain, reachable,
 };
 
 /// Earlier states to prove besides the newest one.
@@ -85,10 +85,15 @@ pub(super) async fn missing(context: &Context, database: &DatabaseName, number: 
     let named = &context.destinations[number].named;
     let Some(view) = context.replica.database(database) else { return Some(Lost::default()) };
     let listed = list_segments(&*named.destination, database).await.ok()?;
-    let names: Vec<ObjectName> = listed.into_iter().map(|(name, _)| name).collect();
+    let names: Vec<ObjectName> = listed.iter().map(|(name, _)| *name).collect();
     let expected = expected(&view, &named.name);
     let by_cluster = lost_by_cluster(&names, expected.lineage, head(context, database));
-    Some(Lost { by_cluster, ..lost(&names, &expected) })
+    let base = names.iter().any(|name| name.lineage == expected.lineage && name.base.is_some()) && {
+        let here = Arc::from(named.destination.url());
+        let objects: Vec<_> = listed.iter().map(|(name, size)| SourceObject::listed(&here, *name, *size)).collect();
+        reachable(&objects, &|_| true, expected.lineage).is_empty()
+    };
+    Some(Lost { base, by_cluster, ..lost(&names, &expected) })
 }
 
 /// The newest transaction that the cluster has.
@@ -183,7 +188,7 @@ impl Visit<'_> {
         if !competing_lineages.is_empty() {
             self.findings.problem(format!(
                 "another cluster has also uploaded this database here, or still does: restores from here need \
-                --lineage until the wrong history is deleted: {}",
+                --lineage until the wrong history is deleted (`seawall history` shows whether another one needs it): {}",
                 competing_lineages.join(", ")
             ));
         }
