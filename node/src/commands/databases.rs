@@ -135,6 +135,9 @@ async fn of_destination(destination: &Arc<dyn Destination>) -> Result<Vec<Stored
     find_databases(&**destination, &mut found).await.map_err(|error| error.to_string())?;
     let states = newest_states(destination, &mut found).await;
     let view = |((name, stored), state): ((DatabaseName, Stored), Result<NewestState, String>)| {
+        if let Some(fork) = stored.fork() {
+            eprintln!("seawall: {name}: {fork}");
+        }
         let (state, problem) = match state {
             Ok(state) => (Some(state), None),
             Err(problem) => (None, Some(problem)),

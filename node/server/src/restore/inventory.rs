@@ -10,7 +10,7 @@ use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::ObjectName;
 
 use super::destination_source::DestinationSource;
-use super::fork::last_object;
+use super::fork::{competing_lineages, last_object};
 use super::options::When;
 use super::source::{RestoreSource, SearchScope, SourceObject};
 use super::times::{self, NoSummary};
@@ -27,6 +27,8 @@ pub struct Stored {
     /// Its length in bytes.
     newest_bytes: u64,
     has_several_lineages: bool,
+    /// Describes the lineages that continued at the same time, once [`newest_states`] has read them.
+    competing: Vec<String>,
     /// Number of objects.
     pub objects: u64,
     /// Their total size in bytes.
@@ -43,6 +45,14 @@ pub struct NewestState {
 }
 
 impl Stored {
+    /// What people have to know if several lineages continued at the same time, so that none is clearly the newest.
+    pub fn fork(&self) -> Option<String> {
+        (!self.competing.is_empty()).then(|| {
+            let lineages = self.competing.join("; ");
+            format!("several machines wrote it at the same time, and this shows the one that began last: {lineages}")
+        })
+    }
+
     fn add(&mut self, name: ObjectName, bytes: u64) {
         self.has_several_lineages |= name.lineage != self.newest.lineage;
         if (name.lineage, name.last) > (self.newest.lineage, self.newest.last) {
@@ -65,8 +75,14 @@ pub async fn find_databases(
         // No part of a database's name begins with an `@`, and every object's name does.
         let Some((database, name)) = object.name.split_once("/@") else { return };
         let (Ok(database), Ok(name)) = (database.parse::<DatabaseName>(), format!("@{name}").parse()) else { return };
-        let nothing =
-            Stored { newest: name, newest_bytes: object.size, has_several_lineages: false, objects: 0, bytes: 0 };
+        let nothing = Stored {
+            newest: name,
+            newest_bytes: object.size,
+            has_several_lineages: false,
+            competing: Vec::new(),
+            objects: 0,
+            bytes: 0,
+        };
         found.entry(database).or_insert(nothing).add(name, object.size);
     };
     destination.visit("", &mut see).await
@@ -82,6 +98,7 @@ pub async fn newest_states(
         let source = DestinationSource::new(Arc::clone(destination), database.clone());
         if stored.has_several_lineages {
             let listing = source.list(SearchScope::Narrow).await.map_err(|error| error.to_string())?;
+            stored.competing = competing_lineages(&source, &listing, When::Newest).await;
             let newest = listing.newest(When::Newest).and_then(|lineage| last_object(&listing, lineage));
             if let Some(newest) = newest {
                 (stored.newest, stored.newest_bytes) = (newest.name, newest.size);
@@ -165,6 +182,12 @@ mod tests {
         find_databases(&*destination, &mut found).await.unwrap();
         let states = newest_states(&destination, &mut found).await;
         assert_eq!(states[0].as_ref().unwrap().time, UnixMillis(next.states[7].time));
-        assert_eq!(found[&"app".parse().unwrap()].newest, next.name(Level::Log, 1, 7));
+        let app = "app".parse().unwrap();
+        assert_eq!((found[&app].newest, found[&app].fork()), (next.name(Level::Log, 1, 7), None));
+
+        let (name, bytes) = History { lineage: 1 << 40, ..History::random(3, 3) }.log(1, 3);
+        destination.create(&format!("app/{name}"), vec![bytes]).await.unwrap();
+        newest_states(&destination, &mut found).await;
+        assert!(found[&app].fork().is_some_and(|fork| fork.contains("10000000000: last commit")), "{found:?}");
     }
 }

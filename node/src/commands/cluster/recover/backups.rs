@@ -72,6 +72,9 @@ impl Listing {
             if let Err(problem) = &state {
                 eprintln!("seawall: {database} at {name}: cannot read the newest state: {problem}");
             }
+            if let Some(fork) = stored.fork() {
+                eprintln!("seawall: {database} at {name}: {fork}");
+            }
             databases.insert(database, (stored, state.ok()));
         }
         Ok(Self { name, destination, databases })
