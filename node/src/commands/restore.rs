@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use seawall_host::process;
 use seawall_proto::position::{Lineage, Txid};
 use seawall_server::restore::{
     DEFAULT_CHECKPOINT_INTERVAL, DEFAULT_PARALLELISM, IntegrityCheck, RestoreError, RestoreOptions, When, follow,
@@ -91,6 +92,8 @@ impl RestoreArgs {
     }
 
     pub(super) async fn run(self) -> Result<(), CommandError> {
+        // There is nothing to reload, but SIGHUP ends a program that does not listen.
+        let _hang_ups = self.follow.then(process::hang_ups);
         let when = match (self.txid, self.timestamp) {
             (Some(0), _) => return Err(CommandError::usage("--txid: must be at least 1")),
             (Some(txid), _) => When::Txid(Txid(txid)),

@@ -129,6 +129,10 @@ fn torture(cluster: &mut Cluster, source: String, kills_leaders: bool) {
     let copy = Copy::new(cluster, source);
     let mut follower = copy.follow();
     copy.wait_for_moves(1);
+    // SIGHUP does not end it.
+    follower.signal("-HUP");
+    bank.next();
+    copy.wait_for_moves(2);
     let (end, reads) = (AtomicBool::new(false), AtomicU64::new(0));
     let follower = std::thread::scope(|scope| {
         let readers: Vec<_> = (0..3).map(|_| scope.spawn(|| read(&copy.path, &end, &reads))).collect();

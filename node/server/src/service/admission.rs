@@ -310,10 +310,7 @@ mod tests {
         assert!(refused.to_string().starts_with("disk nearly full on the leader: 5 MiB left, 8 MiB must"), "{refused}");
         let (_, admission) = start(space(90 << 20, 8 << 20, &[Some(1 << 20), Some(2 << 20)]), 100);
         let refused = admission.admit(1, Growth::default(), None).await.unwrap_err();
-        assert!(
-            refused.to_string().contains("no majority is left: 1 MiB left on the fullest"),
-            "{refused}"
-        );
+        assert!(refused.to_string().contains("no majority is left: 1 MiB left on the fullest"), "{refused}");
         let (_, admission) = start(space(90 << 20, 8 << 20, &[Some(1 << 20), Some(20 << 20)]), 100);
         assert!(admission.admit(1, Growth::default(), None).await.is_ok());
     }
