@@ -23,6 +23,10 @@ pub trait Credentials: fmt::Debug + Send + Sync + 'static {
     /// # Errors
     /// If the other end is not `host`, or refuses this client.
     fn connect(&self, host: &str, stream: Box<dyn ByteStream>) -> BoxFuture<'static, io::Result<Box<dyn ByteStream>>>;
+    /// Whether its connections stay in plain text.
+    fn is_plain_text(&self) -> bool {
+        false
+    }
 }
 
 /// Secures a server's connections, and authenticates their clients.

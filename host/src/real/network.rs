@@ -68,7 +68,8 @@ impl Network for RealNetwork {
                 })
             }
         };
-        let may_lack_tls = options.credentials.is_none() && matches!(address, Address::Tcp(_));
+        let is_plain_text = options.credentials.as_ref().is_none_or(|credentials| credentials.is_plain_text());
+        let may_lack_tls = is_plain_text && matches!(address, Address::Tcp(_));
         match channel {
             Ok(channel) => {
                 let channel = channel.map_err(move |error| describe(error, may_lack_tls));

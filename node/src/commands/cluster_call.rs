@@ -17,7 +17,7 @@ use seawall_proto::v1::{
 };
 use seawall_server::restore::show_time;
 use serde::Serialize;
-use tonic::Response;
+use tonic::{Code, Response, Status};
 
 use super::agent_view::AgentView;
 use super::beside::find_socket;
@@ -91,18 +91,29 @@ pub(super) async fn status_of(nodes: &[Address], options: &ChannelOptions) -> Re
             async move {
                 let request = GetStatusRequest { local_only: false, from };
                 match time::timeout(ANSWER_TIMEOUT, client.get_status(request)).await {
-                    Ok(answer) => answer.map(Response::into_inner).map_err(|status| status.message().to_owned()),
-                    Err(_) => Err(format!("no answer within {ANSWER_TIMEOUT:?}")),
+                    Ok(answer) => answer.map(Response::into_inner),
+                    Err(_) => Err(Status::deadline_exceeded(format!("no answer within {ANSWER_TIMEOUT:?}"))),
                 }
             }
         };
         match whole_status(ask).await {
             Ok(status) => return Ok(status),
-            Err(cause) => failures.push(format!("{address}: {cause}")),
+            Err(cause) => failures.push((address, cause)),
         }
     }
-    let failures = failures.join("; ");
-    Err(CommandError::failure(format!("no node answers ({failures}): check the addresses, and that a node is running")))
+    Err(CommandError::failure(no_status(&failures)))
+}
+
+/// Why none of these nodes has given its status, and what to do.
+fn no_status(failures: &[(&Address, Status)]) -> String {
+    let causes: Vec<String> =
+        failures.iter().map(|(address, cause)| format!("{address}: {}", cause.message())).collect();
+    let causes = causes.join("; ");
+    if failures.iter().any(|(_, cause)| matches!(cause.code(), Code::Unauthenticated | Code::PermissionDenied)) {
+        format!("access is denied ({causes}): check your credentials")
+    } else {
+        format!("no node answers ({causes}): check the addresses, and that a node is running")
+    }
 }
 
 /// A node, as printed.
@@ -246,4 +257,20 @@ pub(super) fn database_rows(databases: &[DatabaseView]) -> Vec<Vec<String>> {
         row
     });
     std::iter::once(heading.map(str::to_owned).to_vec()).chain(rows).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_denies_access_has_answered() {
+        let node: Address = "a:1".parse().unwrap();
+        let (down, denies) = ((&node, Status::unavailable("down")), (&node, Status::unauthenticated("unknown token")));
+        assert!(no_status(std::slice::from_ref(&down)).starts_with("no node answers (a:1: down)"));
+        assert_eq!(
+            no_status(&[down, denies]),
+            "access is denied (a:1: down; a:1: unknown token): check your credentials"
+        );
+    }
 }

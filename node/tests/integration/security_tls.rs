@@ -68,6 +68,12 @@ async fn unknown_callers_are_refused_and_delay_nobody() {
     let answer = plain.get_status(v1::GetStatusRequest { local_only: true, from: 0 });
     let refused = time::timeout(TEST_TIMEOUT, answer).await.unwrap().unwrap_err();
     assert!(refused.message().contains("does it need certificates?"), "{refused}");
+    // Commands without certificates are told the same.
+    let local = ChannelOptions::with_credentials(Some(std::sync::Arc::new(seawall_node::security::LocalOnly)));
+    let mut local = ClusterClient::new(Channel::new(it.address(), local));
+    let answer = local.get_status(v1::GetStatusRequest { local_only: true, from: 0 });
+    let refused = time::timeout(TEST_TIMEOUT, answer).await.unwrap().unwrap_err();
+    assert!(refused.message().contains("does it need certificates?"), "{refused}");
     let Address::Tcp(address) = it.address() else { panic!() };
     let mut raw = TcpStream::connect(address).await.unwrap();
     raw.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();

@@ -29,6 +29,10 @@ impl Credentials for LocalOnly {
         };
         futures::future::ready(outcome).boxed()
     }
+
+    fn is_plain_text(&self) -> bool {
+        true
+    }
 }
 
 #[cfg(test)]
