@@ -82,7 +82,8 @@ pub struct AgentConfig {
     pub sizes: AgentSizes,
     /// Its credentials for nodes; without them, it calls nodes in plain text.
     pub credentials: Option<Arc<dyn Credentials>>,
-    /// Whether another machine may have the databases now: then a missing file is nothing to warn about.
+    /// Whether this is one of the `machines` of `seawall run`. Then a missing file is nothing to warn about, because
+    /// another machine may have the databases now; nor are members that differ from `cluster`, because they follow it.
     pub may_lack_files: bool,
 }
 
@@ -168,7 +169,7 @@ impl Agent {
         refuse_duplicates(&config.databases).await?;
         let agent_id = random::u64();
         let clock = Arc::new(ClusterClock::default());
-        let roster = Roster::new(config.cluster);
+        let roster = Roster::new(config.cluster).followed(config.may_lack_files);
         let databases = Databases::new(roster.clone());
         let cluster = Cluster::new(roster, config.credentials, clock);
         let keeping_time = task::spawn_owned(refresh_clock(cluster.another()));

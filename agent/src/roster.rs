@@ -26,6 +26,8 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 pub(crate) struct Roster {
     listed: Arc<[Address]>,
+    /// Whether the cluster adapts its members to the list, rather than the other way round.
+    is_followed: bool,
     /// The members that the cluster sent last; none before that.
     members: Arc<Mutex<Vec<Address>>>,
     choice: Arc<Mutex<Choice>>,
@@ -54,12 +56,19 @@ impl Roster {
         let listed = listed.into();
         Self {
             listed,
+            is_followed: false,
             members: Arc::default(),
             choice: Arc::default(),
             words: Arc::default(),
             is_attended: Arc::default(),
             changed: Arc::default(),
         }
+    }
+
+    /// Says whether the cluster adapts its members to the list, as it does to `machines`. If so, a difference between
+    /// them passes by itself.
+    pub(crate) fn followed(self, is_followed: bool) -> Self {
+        Self { is_followed, ..self }
     }
 
     /// A node that the agent attends has said which node leads, or stopped answering.
@@ -198,10 +207,7 @@ impl Roster {
         if *members == reported {
             return;
         }
-        let shown = |nodes: Vec<&Address>| nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        let unlisted = shown(reported.iter().filter(|node| !self.listed.contains(node)).collect());
-        let gone = shown(self.listed.iter().filter(|node| !reported.contains(node)).collect());
-        if !unlisted.is_empty() || !gone.is_empty() {
+        if let Some((unlisted, gone)) = self.outdated(&reported) {
             tracing::info!(
                 unlisted,
                 gone,
@@ -211,6 +217,15 @@ impl Roster {
         }
         *members = reported;
         self.changed.notify_waiters();
+    }
+
+    /// The members that the list lacks, and the listed nodes that are not members; `None` if it needs no update.
+    fn outdated(&self, reported: &[Address]) -> Option<(String, String)> {
+        let shown = |nodes: Vec<&Address>| nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let unlisted = shown(reported.iter().filter(|node| !self.listed.contains(node)).collect());
+        let gone = shown(self.listed.iter().filter(|node| !reported.contains(node)).collect());
+        let differs = !unlisted.is_empty() || !gone.is_empty();
+        (differs && !self.is_followed).then_some((unlisted, gone))
     }
 }
 
@@ -334,5 +349,14 @@ mod tests {
         assert_eq!(says("b:1", "real", &["a:1", "b:1"], 90), one("real"));
         assert!(!roster.is_provisional());
         assert_eq!(silent(200), one("real"));
+    }
+
+    #[test]
+    fn a_list_that_the_cluster_follows_is_never_outdated() {
+        let roster = Roster::new(vec![parse("a:1"), parse("b:1")]);
+        assert_eq!(roster.outdated(&[parse("b:1"), parse("a:1")]), None);
+        let members = [parse("a:1"), parse("c:1")];
+        assert_eq!(roster.outdated(&members), Some(("c:1".to_owned(), "b:1".to_owned())));
+        assert_eq!(roster.followed(true).outdated(&members), None);
     }
 }

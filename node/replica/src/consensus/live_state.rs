@@ -249,10 +249,14 @@ impl LiveState {
         }
         let problem = format!(
             "{}: stop it, its data directory can no longer be used (to bring the node back, empty the directory, \
-             start it, and add it)",
+             start it, and add it: to `machines`, or with `seawall cluster add-node`)",
             why.of(node)
         );
-        tracing::error!("{problem}");
+        match why {
+            // Somebody has asked for that.
+            Dismissal::Removed => tracing::warn!("{problem}"),
+            Dismissal::Recovered => tracing::error!("{problem}"),
+        }
         inner.dismissed = Some(why);
         inner.problem = Some(problem);
         drop(inner);

@@ -114,7 +114,8 @@ pub enum StartError {
     /// The directory belongs to a removed node.
     #[error(
         "{directory} belonged to node {id}, which was removed from the cluster, and cannot be used again: to bring the \
-         node back, empty the directory, start it, and add it (`seawall cluster add-node {id} ADDRESS`)",
+         node back, empty the directory, start it, and add it: to `machines` if you use `seawall run`, \
+         otherwise with `seawall cluster add-node {id} ADDRESS`",
         directory = .directory.display()
     )]
     Removed {
@@ -126,7 +127,8 @@ pub enum StartError {
     /// The directory is older than a recovery of the cluster on another node.
     #[error(
         "{why}, so its data directory {directory} cannot be used again: to bring the node back, empty the directory, \
-         start it, and add it (`seawall cluster add-node {id} ADDRESS`)",
+         start it, and add it: to `machines` if you use `seawall run`, \
+         otherwise with `seawall cluster add-node {id} ADDRESS`",
         why = Dismissal::Recovered.of(*id), directory = .directory.display()
     )]
     LeftBehind {
