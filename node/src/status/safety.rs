@@ -1,6 +1,6 @@
 //! How safe the commits of a single machine are, for people.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use seawall_proto::v1::{DatabaseStatus, GetStatusResponse};
 
@@ -39,20 +39,24 @@ pub(crate) fn safety(status: &GetStatusResponse) -> Option<String> {
     });
     let waits: Vec<f64> = waits.filter(|seconds| *seconds > 0.0).collect();
     let oldest = waits.iter().copied().fold(0.0, f64::max);
-    Some(match waits.len() {
-        0 => format!("all commits are safe: they are in {names}"),
-        count if oldest.is_finite() => format!(
-            "commits are safe once they are in {names}: {count} of {} databases have commits that are not, the oldest \
-             for {oldest:.1} s",
-            written.len()
-        ),
-        count => {
-            format!(
-                "commits are safe once they are in {names}: {count} of {} databases have commits that are not",
-                written.len()
-            )
-        }
-    })
+    if waits.is_empty() {
+        return Some(format!("all commits are safe: they are in {}", holders(&written)));
+    }
+    let share =
+        if written.len() > 1 { format!(" ({} of {} databases)", waits.len(), written.len()) } else { String::new() };
+    let age = if oldest.is_finite() { format!("; the oldest has waited {oldest:.1} s") } else { String::new() };
+    Some(format!("commits are safe once they are in {names}: some are not there yet{share}{age}"))
+}
+
+/// The destinations that have all commits of all `databases`; if there is none, those that have all commits of one.
+fn holders(databases: &[&DatabaseStatus]) -> String {
+    let mut held: BTreeMap<&str, usize> = BTreeMap::new();
+    for destination in databases.iter().flat_map(|database| &database.destinations).filter(|one| one.lag_txids == 0) {
+        *held.entry(destination.name.as_str()).or_default() += 1;
+    }
+    let complete: Vec<&str> =
+        held.iter().filter(|(_, count)| **count == databases.len()).map(|(name, _)| *name).collect();
+    if complete.is_empty() { held.into_keys().collect::<Vec<_>>().join(" or ") } else { complete.join(" and ") }
 }
 
 #[cfg(test)]
@@ -85,13 +89,26 @@ mod tests {
         assert_eq!(safety_of(1, vec![database(0, &[])]), None);
         assert!(safety_of(1, vec![database(4, &[])]).unwrap().contains("only on this machine's disk"));
         let safe = vec![database(4, &[(2, 9.0), (0, 0.0)])];
-        assert_eq!(safety_of(1, safe.clone()).as_deref(), Some("all commits are safe: they are in nas or s3"));
+        assert_eq!(safety_of(1, safe.clone()).as_deref(), Some("all commits are safe: they are in nas"));
         assert_eq!(safety_of(3, safe.clone()), None, "a majority has them");
         let mut found = safe;
         found[0].destinations[1].verification = Some(VerificationResult { problems: 1, ..Default::default() });
         assert_eq!(safety_of(1, found), None);
         let late = safety_of(1, vec![database(4, &[(2, 1.23)]), database(4, &[(0, 0.0)]), database(4, &[(1, 0.5)])]);
         let late = late.unwrap();
-        assert!(late.ends_with("2 of 3 databases have commits that are not, the oldest for 1.2 s"), "{late}");
+        assert!(late.ends_with("some are not there yet (2 of 3 databases); the oldest has waited 1.2 s"), "{late}");
+    }
+
+    #[test]
+    fn only_destinations_that_have_the_commits_are_named() {
+        let (has, lacks) = ((0, 0.0), (4, 9.0));
+        for (first, second, names) in [
+            ([has, has], [has, has], "nas and s3"),
+            ([has, has], [has, lacks], "s3"),
+            ([lacks, has], [has, lacks], "nas or s3"),
+        ] {
+            let said = safety_of(1, vec![database(4, &first), database(4, &second)]);
+            assert_eq!(said, Some(format!("all commits are safe: they are in {names}")));
+        }
     }
 }
