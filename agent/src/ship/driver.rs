@@ -380,8 +380,8 @@ impl Driver {
                 Ok(Outcome::Held(held)) => {
                     self.shared.end_turn();
                     format!(
-                        "`{}` is shipped by another agent, {} (epoch {}): stop that agent, or start this one with \
-                         --take-over",
+                        "`{}` is shipped by another agent, {} (epoch {}): if this copy is out of date, stop using it; \
+                         if it is the current one, stop that agent, or start this one with --take-over",
                         self.config.name, held.agent_label, held.epoch
                     )
                 }

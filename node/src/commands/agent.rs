@@ -118,7 +118,8 @@ impl RunningAgent {
             Ok(())
         } else {
             let message = format!(
-                "not all commits were shipped within {DRAIN_TIMEOUT:?}: the rest will be shipped at the next start"
+                "not all commits were shipped within {DRAIN_TIMEOUT:?}: the next start ships the rest, unless \
+                 the log names a problem with a database that you must fix first"
             );
             Err(CommandError::failure(message))
         }

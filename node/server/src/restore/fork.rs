@@ -41,8 +41,7 @@ pub(crate) async fn competing_lineages(source: &dyn RestoreSource, listing: &Lis
     found
 }
 
-/// Describes what was committed elsewhere after the writer of the newest lineage had taken over. It was never
-/// acknowledged.
+/// Describes the commits of other lineages that the writer of the newest one did not continue when it took over.
 pub(super) fn discarded_commits(listing: &Listing, when: When) -> Vec<String> {
     let lineages = listing.lineages_by(when);
     let Some((newest, others)) = lineages.split_last() else { return Vec::new() };

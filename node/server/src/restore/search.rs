@@ -106,8 +106,7 @@ impl<'a> Search<'a> {
             return Ok(());
         }
         for tail in fork::discarded_commits(&self.listing, self.options.when) {
-            let message =
-                format!("not restored, because another machine had already taken over when it was committed: {tail}");
+            let message = format!("not restored, because another machine took over without these commits: {tail}");
             if self.warned.insert(message.clone()) {
                 self.progress.warn(&message);
             }
