@@ -43,7 +43,7 @@ struct Claimed {
     message: String,
     database: String,
     epoch: u64,
-    lineage: u64,
+    lineage: String,
     txid: u64,
 }
 
@@ -53,6 +53,8 @@ pub(crate) fn said(line: &str) -> Option<Said> {
         return Some(Said::Complaint(line.to_owned()));
     }
     let Claimed { message, database, epoch, lineage, txid } = serde_json::from_str::<Line>(line).ok()?.fields;
+    // Lineages have 16 hexadecimal digits, except for the numbered ones.
+    let lineage = u64::from_str_radix(&lineage, if lineage.len() == 16 { 16 } else { 10 }).ok()?;
     (message == "claimed").then_some(Said::Claim { database, epoch, lineage, txid })
 }
 
@@ -74,8 +76,8 @@ mod tests {
     #[test]
     fn hears_claims_and_panics_and_nothing_else() {
         let line = r#"{"timestamp":"2026-11-22T20:00:00Z","level":"INFO","fields":{"message":"claimed","database":"app",
-            "epoch":2,"lineage":1,"txid":17},"target":"seawall_agent::ship::driver"}"#;
-        let claim = Said::Claim { database: "app".to_owned(), epoch: 2, lineage: 1, txid: 17 };
+            "epoch":2,"lineage":"0199c3a1f20bc4de","txid":17},"target":"seawall_agent::ship::driver"}"#;
+        let claim = Said::Claim { database: "app".to_owned(), epoch: 2, lineage: 0x0199_c3a1_f20b_c4de, txid: 17 };
         assert_eq!(said(line), Some(claim));
         assert_eq!(said(&line.replace("claimed", "trouble")), None);
         assert!(matches!(said("thread 'main' panicked at src/main.rs:1:1:"), Some(Said::Complaint(_))));

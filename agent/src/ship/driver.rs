@@ -232,7 +232,7 @@ impl Driver {
         };
         let mut head = granted.head.clone().unwrap_or_default();
         let (database, epoch) = (&self.config.name, granted.epoch);
-        tracing::info!(%database, epoch, lineage = head.lineage, txid = head.txid, "claimed");
+        tracing::info!(%database, epoch, lineage = %Lineage(head.lineage), txid = head.txid, "claimed");
         if reason.is_some() {
             // Continuing from the WAL would only end in the same way.
             head.wal = None;
