@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use seawall_destination::{DestinationOption, DestinationOptions, Identities, KINDS, Kind, OptionValue};
 use seawall_host::disk;
+use seawall_server::restore::shell_word;
 
 use super::error::CommandError;
 
@@ -114,6 +115,15 @@ impl DestinationArgs {
         own.fold(DestinationOptions::default(), |options, (key, value)| options.with(key, value))
     }
 
+    /// `url` with the flags that apply to it, for a suggested command.
+    pub(super) fn command_line(&self, url: &str) -> String {
+        let mut words = vec![shell_word(url)];
+        let own = self.options.iter().filter(|(key, _)| takes(url, key));
+        words.extend(own.map(|(key, value)| format!("--{key} {}", shell_word(value))));
+        words.extend(self.identity.iter().map(|file| format!("--{IDENTITY} {}", shell_word(&file.to_string_lossy()))));
+        words.join(" ")
+    }
+
     /// Refuses options that apply to none of the `urls`.
     pub(super) fn check(&self, urls: &[String]) -> Result<(), CommandError> {
         match self.options.iter().find(|(key, _)| !urls.iter().any(|url| takes(url, key))) {
@@ -149,6 +159,12 @@ mod tests {
         let urls = ["s3://bucket/x", "sftp://host/x"].map(str::to_owned);
         assert!(given.check(&urls).is_ok());
         assert!(given.check(&urls[..1]).unwrap_err().to_string().contains("--known-hosts does not apply"));
+    }
+
+    #[test]
+    fn a_suggested_command_keeps_the_flags_of_its_destination() {
+        let given = parse(&["--endpoint", "http://here", "--known-hosts", "keys", "--identity", "my key"]).unwrap();
+        assert_eq!(given.command_line("s3://bucket/x"), "s3://bucket/x --endpoint http://here --identity 'my key'");
     }
 
     #[test]

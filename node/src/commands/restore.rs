@@ -133,7 +133,7 @@ impl RestoreArgs {
             Err(RestoreError::Empty(location)) => {
                 let advice = self.source.advice().await;
                 return Err(CommandError::failure(format!(
-                    "{location} has nothing to restore; {advice}. With --if-replica-exists, that is no failure"
+                    "{location} has nothing to restore (use --if-replica-exists if that is fine); {advice}"
                 )));
             }
             Err(error) => return Err(CommandError::failure(error.to_string())),

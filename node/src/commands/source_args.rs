@@ -96,15 +96,36 @@ impl SourceArgs {
             let _ = time::timeout(LOOK_AROUND, find_databases(&*location, &mut found)).await;
             if !found.is_empty() {
                 let names: Vec<&str> = found.keys().take(NAMED).map(DatabaseName::as_str).collect();
-                let more = if found.len() > NAMED { " …" } else { "" };
-                let has = if found.len() == 1 { "a database in it" } else { "several databases" };
-                let (location, names) = (location.url(), names.join(", "));
-                return format!("{location} has {has}: add the name to the URL: {names}{more}");
+                if let [name] = names[..] {
+                    return format!("that is a prefix: did you mean {}?", shell_word(&with_name(text, name)));
+                }
+                let (names, more) = (names.join(", "), if found.len() > NAMED { " …" } else { "" });
+                return format!("that is a prefix, and has several databases: add one to the URL: {names}{more}");
             }
             if let Ok(SourceUrl { location: LocationUrl::Destination(root), .. }) = text.parse() {
-                advice = format!("check its name: `seawall databases {}` lists what is there", shell_word(&root));
+                let arguments = self.destinations.command_line(&root);
+                advice = format!("check its name: `seawall databases {arguments}` lists what is there");
             }
         }
         advice
+    }
+}
+
+/// The URL of the database `name` at the destination `url`.
+fn with_name(url: &str, name: &str) -> String {
+    // File names may contain question marks.
+    let query = url.find('?').filter(|_| !url.starts_with("file://"));
+    let (path, query) = url.split_at(query.unwrap_or(url.len()));
+    format!("{}/{name}{query}", path.trim_end_matches('/'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_goes_before_the_options_of_a_url() {
+        assert_eq!(with_name("s3://bucket/prefix/?region=eu", "app"), "s3://bucket/prefix/app?region=eu");
+        assert_eq!(with_name("file:///why?", "app"), "file:///why?/app");
     }
 }

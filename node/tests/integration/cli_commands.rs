@@ -116,6 +116,7 @@ fn restore_fails_clearly() {
     let history = History::random(3, 3);
     upload(path, &[history.log(1, 3)]);
     fails(&seawall(path, &["restore", "-o", "x.db", "file://backups/nope"]), 1, "nothing to restore");
+    fails(&seawall(path, &["restore", "-o", "x.db", "file://backups"]), 1, "did you mean file://backups/app?");
     fails(&seawall(path, &["restore", "-o", "x.db", "backups/app"]), 2, "file:///backups/app");
     fails(&seawall(path, &["restore", "-o", "x.db", "ftp://host/app"]), 2, "is not a destination");
     fails(

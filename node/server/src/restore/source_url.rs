@@ -48,7 +48,7 @@ impl FromStr for LocationUrl {
         if scheme != "seawall" {
             return Ok(Self::Destination(format!("{scheme}://{path}{query}")));
         }
-        match path.split_once('/') {
+        match split_nodes(&path) {
             Some((_, database)) => Err(InvalidLocation(format!(
                 "`{text}` names a database, but this needs the whole cluster: leave out /{database}"
             ))),
@@ -67,7 +67,7 @@ impl FromStr for SourceUrl {
             let word = shell_word(text);
             InvalidSource(format!("`{text}` names no database (`seawall databases {word}` lists those that are there)"))
         };
-        let split = if scheme == "seawall" { path.split_once('/') } else { path.rsplit_once('/') };
+        let split = if scheme == "seawall" { split_nodes(&path) } else { path.rsplit_once('/') };
         let (root, database) = split.filter(|(_, database)| !database.is_empty()).ok_or_else(none)?;
         let database = database.parse().map_err(|error| InvalidSource(format!("{error}")))?;
         let location = match scheme {
@@ -108,6 +108,12 @@ fn take_apart(text: &str) -> Result<Parts<'_>, String> {
     Ok(Parts { scheme, path: path.to_owned(), query })
 }
 
+/// Splits what follows `seawall://` into the nodes and the database. The path of a socket has slashes of its own.
+fn split_nodes(path: &str) -> Option<(&str, &str)> {
+    let slash = if path.starts_with("unix:/") { path.find(".sock/")? + ".sock".len() } else { path.find('/')? };
+    Some((&path[..slash], &path[slash + 1..]))
+}
+
 fn parse_nodes(text: &str) -> Result<Vec<Address>, String> {
     text.split(',').map(|node| node.parse().map_err(|error| format!("{error}"))).collect()
 }
@@ -139,6 +145,14 @@ mod tests {
         assert_eq!("file://backups/".parse(), Ok(location.clone()));
         let found = "file://backups/app".parse::<SourceUrl>().unwrap();
         assert_eq!(found, SourceUrl { location, database: "app".parse().unwrap() });
+    }
+
+    #[test]
+    fn takes_the_socket_of_a_single_machine() {
+        let location = LocationUrl::Cluster(vec!["unix:/srv/node.sock".parse().unwrap()]);
+        assert_eq!("seawall://unix:/srv/node.sock".parse(), Ok(location.clone()));
+        let found = "seawall://unix:/srv/node.sock/tenants/acme".parse::<SourceUrl>().unwrap();
+        assert_eq!(found, SourceUrl { location, database: "tenants/acme".parse().unwrap() });
     }
 
     #[test]
