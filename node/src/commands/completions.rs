@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Command};
 use clap_complete::Shell;
-use seawall_host::process;
+use seawall_host::{disk, process};
 
 use super::error::CommandError;
 
@@ -22,9 +22,11 @@ pub(super) struct CompletionsArgs {
 }
 
 impl CompletionsArgs {
-    pub(super) fn run(self, umask: u32, mut program: Command) -> Result<(), CommandError> {
+    pub(super) async fn run(self, umask: u32, mut program: Command) -> Result<(), CommandError> {
         if let Some(directory) = self.man {
             process::restore_umask(umask);
+            let created = disk::create_unsynced_directories(&directory).await;
+            created.map_err(|error| CommandError::failure(error.to_string()))?;
             return clap_mangen::generate_to(program, &directory).map_err(|error| {
                 CommandError::failure(format!("cannot write manual pages into {}: {error}", directory.display()))
             });

@@ -210,7 +210,7 @@ fn run(cli: Cli) -> Result<ExitCode, CommandError> {
             Command::Cert(args) => args.run().await,
             Command::Token(args) => args.run().await,
             Command::Schema(args) => args.run(),
-            Command::Completions(args) => args.run(umask, Cli::command()),
+            Command::Completions(args) => args.run(umask, Cli::command()).await,
             Command::Version(args) => args.run(),
         };
         done.map(|()| ExitCode::SUCCESS)

@@ -110,6 +110,14 @@ fn a_damaged_object_is_told_on_standard_error_and_another_serves() {
 }
 
 #[test]
+fn manual_pages_get_their_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let output = seawall(directory.path(), &["completions", "--man", "man/man1"]);
+    assert!(output.status.success(), "{}", stderr(&output));
+    assert!(directory.path().join("man/man1/seawall.1").exists());
+}
+
+#[test]
 fn restore_fails_clearly() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();
