@@ -25,7 +25,7 @@ use super::client_args::{Client, ClientArgs};
 use super::error::CommandError;
 use super::holdings_view::HoldingsView;
 use super::run::DEFAULT_CONFIG;
-use crate::config::{NODE_SOCKET, RunConfig, process_environment};
+use crate::config::{NODE_SOCKET, RunConfig, machine, process_environment};
 use crate::status::whole_status;
 
 /// How long a node may take to answer; it waits for its peers in that time.
@@ -37,12 +37,17 @@ const CLUSTER_VARIABLE: &str = "SEAWALL_CLUSTER";
 /// Which cluster.
 #[derive(Args)]
 pub(super) struct ClusterArgs {
-    /// Nodes of the cluster; one that answers is enough [default: $SEAWALL_CLUSTER, or those of the client.yml, or of
-    /// the `seawall run` in this directory].
-    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
+    /// Nodes of the cluster, with their ports unless those are 7400; one that answers is enough [default:
+    /// $SEAWALL_CLUSTER, or those of the client.yml, or of the `seawall run` in this directory].
+    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = node_address)]
     cluster: Vec<Address>,
     #[command(flatten)]
     pub(super) client: ClientArgs,
+}
+
+/// The address of a node. As in `machines`, the port may be left out.
+fn node_address(text: &str) -> Result<Address, String> {
+    text.parse::<Address>().or_else(|error| machine(text).map_err(|_| error.to_string()))
 }
 
 impl ClusterArgs {
@@ -52,7 +57,7 @@ impl ClusterArgs {
             return Ok(self.cluster.clone());
         }
         let Some(text) = process_environment(CLUSTER_VARIABLE) else { return self.client.cluster().await };
-        let nodes: Result<Vec<Address>, _> = text.split(',').map(|node| node.trim().parse()).collect();
+        let nodes: Result<Vec<Address>, _> = text.split(',').map(|node| node_address(node.trim())).collect();
         nodes.map_err(|error| CommandError::usage(format!("{CLUSTER_VARIABLE}: {error}")))
     }
 
@@ -272,5 +277,12 @@ mod tests {
             no_status(&[down, denies]),
             "access is denied (a:1: down; a:1: unknown token): check your credentials"
         );
+    }
+
+    #[test]
+    fn a_node_has_the_port_of_machines_unless_it_names_one() {
+        for (text, expected) in [("127.0.0.1", "127.0.0.1:7400"), ("a:1", "a:1"), ("unix:/a.sock", "unix:/a.sock")] {
+            assert_eq!(node_address(text).unwrap().to_string(), expected);
+        }
     }
 }

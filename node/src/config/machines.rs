@@ -225,7 +225,7 @@ impl Machines {
 }
 
 /// Where the machine that a list calls `text` listens: a host, with a port or without.
-fn machine(text: &str) -> Result<Address, String> {
+pub(crate) fn machine(text: &str) -> Result<Address, String> {
     let with_port = match text.parse::<std::net::IpAddr>() {
         Ok(std::net::IpAddr::V6(_)) => format!("[{text}]:{PORT}"),
         Ok(_) => format!("{text}:{PORT}"),

@@ -29,6 +29,7 @@ pub use alerts::alert_url;
 pub use cluster::{ClusterConfig, load_cluster};
 pub use databases::DatabaseConfig;
 pub use document::{ConfigError, Environment};
+pub(crate) use machines::machine;
 pub use machines::{JoinError, Machines};
 pub use node::{load_node, parse_node};
 pub use run::{DATA_DIR_SUFFIX, NODE_SOCKET, RunConfig};

@@ -159,7 +159,7 @@ fn what_cannot_be_reached_is_named_with_advice() {
     let path = directory.path();
     fails(&seawall(path, &["status", "--cluster", "127.0.0.1:1"]), 1, "(127.0.0.1:1: connection refused)");
     fails(&seawall(path, &["databases", "--cluster", "127.0.0.1:1,127.0.0.1:2"]), 1, "127.0.0.1:2");
-    fails(&seawall(path, &["status", "--cluster", "nowhere"]), 2, "HOST:PORT");
+    fails(&seawall(path, &["status", "--cluster", "no:where"]), 2, "HOST:PORT");
     fails(&seawall(path, &["sync", "app"]), 1, "/agent.sock: ");
     fails(&seawall(path, &["sync", "../app"]), 2, "not a database name");
     fails(&seawall(path, &["sync", "app", "--timeout", "soon"]), 2, "--timeout");

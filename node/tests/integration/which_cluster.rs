@@ -32,7 +32,7 @@ fn the_environment_or_client_yml_names_the_cluster_for_every_command() {
             run(&[("SEAWALL_CLIENT_CONFIG", client)], &[]),
             run(&[], &["--client-config", client]),
             // The command line comes first, then the variable.
-            run(&[("SEAWALL_CLUSTER", "nonsense")], &["--cluster", &address]),
+            run(&[("SEAWALL_CLUSTER", "non:sense")], &["--cluster", &address]),
             run(&[("SEAWALL_CLUSTER", &address), ("SEAWALL_CLIENT_CONFIG", client)], &[]),
         ] {
             assert!(printed.contains(says) && !printed.contains("no cluster given"), "{arguments:?}: {printed}");
