@@ -29,7 +29,7 @@ use super::{print, print_json};
 pub(super) struct DatabasesArgs {
     #[command(subcommand)]
     operation: Option<Operation>,
-    /// Include the cluster and all destinations of this node.yml, with its credentials.
+    /// Include the cluster and all destinations of this seawall.yml or node.yml, with its credentials.
     #[arg(long, value_name = "FILE", conflicts_with = "cluster")]
     config: Option<PathBuf>,
     /// A destination (file:///backups, s3://bucket/prefix) or a cluster (seawall://HOST:PORT,…) [default: that of

@@ -24,7 +24,7 @@ pub(super) struct SourceArgs {
     /// Accept the data of a node without a leader; the newest commits may be missing.
     #[arg(long)]
     allow_stale: bool,
-    /// Include the cluster and all destinations of this node.yml, with its credentials.
+    /// Include the cluster and all destinations of this seawall.yml or node.yml, with its credentials.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// The name of the database, with --config.

@@ -58,8 +58,9 @@ impl LitestreamConfig {
         // Settings for all replicas are at the top level.
         let mut all: RawReplica = reader.document.parse(text)?;
         let unsupported = std::mem::take(&mut all.other).into_keys();
-        let mut unsupported: Vec<String> =
-            unsupported.filter(|key| !matches!(key.as_str(), "dbs" | "snapshot")).collect();
+        let unsupported = unsupported.filter(|key| !matches!(key.as_str(), "dbs" | "snapshot"));
+        let advise = |key: String| if key == "exec" { "exec (use `seawall run -- COMMAND`)".to_owned() } else { key };
+        let mut unsupported: Vec<String> = unsupported.map(advise).collect();
         let snapshot = raw.snapshot.unwrap_or_default();
         unsupported.extend(snapshot.other.into_keys().map(|key| format!("snapshot.{key}")));
         let mut databases = Vec::new();

@@ -95,3 +95,9 @@ fn says_what_cannot_be_meant() {
         assert!(error.contains(says), "{text}: {error}");
     }
 }
+
+#[test]
+fn exec_points_to_what_replaces_it() {
+    let parsed = parse("exec: app\ndbs:\n  - path: /a.db\n    replica:\n      url: s3://bucket/a\n").unwrap();
+    assert_eq!(parsed.unsupported, ["exec (use `seawall run -- COMMAND`)"]);
+}
