@@ -82,6 +82,11 @@ impl FromStr for Lineage {
     }
 }
 
+/// The transactions from `first` to `last`, for people: `txid 3 to 5`, or `txid 3`.
+pub fn show_txids(first: Txid, last: Txid) -> String {
+    if first == last { format!("txid {first}") } else { format!("txid {first} to {last}") }
+}
+
 /// The writer's fencing token; it grows by one with each claim.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch(pub u64);

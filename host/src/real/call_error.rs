@@ -27,7 +27,8 @@ pub(super) fn check(response: Response<Body>) -> Result<Response<Body>, CallErro
     // gRPC has its own status, which it sends in the trailers.
     let status = response.status();
     if !status.is_success() {
-        let text = format!("it answers `{status}`, so it is no node, or this is its port for `http`, not for `listen`");
+        let text =
+            format!("it answers `{status}`, so it is not a node, or this is its port for `http`, not for `listen`");
         return Err(CallError::from(Status::unavailable(text)));
     }
     // In the middle of an answer, it is clear that the other end is a node that takes this connection.

@@ -3,14 +3,14 @@
 use clap::Args;
 use schemars::JsonSchema;
 use seawall_host::time::UnixMillis;
-use seawall_proto::position::Lineage;
+use seawall_proto::position::{Lineage, show_txids};
 use seawall_proto::v1;
 use seawall_server::restore::{Gap, History, LevelTotal, LineageHistory, TimedRun, history, show_beginner, show_time};
 use serde::Serialize;
 
 use super::error::CommandError;
 use super::source_args::SourceArgs;
-use super::{print, print_json};
+use super::{counted, print, print_json};
 
 /// List what can be restored: transactions, times, levels and sizes, and what is lost in between.
 ///
@@ -154,7 +154,7 @@ pub(super) fn show_history(database: &str, source: &str, history: &History) -> V
         lines.extend(needs.map(|needed| format!("  needs the objects of {needed} until it has a snapshot")));
         lines.extend(levels.iter().map(|LevelTotal { origin, level, objects, bytes }| {
             let name = if level.as_str() == "snapshot" { "snapshots".to_owned() } else { format!("level {level}") };
-            format!("  {name} in {origin}: {objects} objects, {bytes} bytes")
+            format!("  {name} in {origin}: {}, {bytes} bytes", counted(*objects, "object"))
         }));
     }
     lines
@@ -181,5 +181,5 @@ fn show_run(TimedRun { run, from, to }: &TimedRun) -> String {
 }
 
 fn show_gap(Gap { first, last }: &Gap) -> String {
-    format!("  lost: txid {first} to {last}, {} transactions", last.0 - first.0 + 1)
+    format!("  lost: {}, {}", show_txids(*first, *last), counted(last.0 - first.0 + 1, "transaction"))
 }

@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::destination_args::DestinationArgs;
 use super::error::CommandError;
 use super::progress::TerminalProgress;
-use super::{print, print_json};
+use super::{counted, print, print_json};
 use crate::import::{Imported, import};
 
 /// Import a replica of Litestream 0.5: its newest state and its history, with the same txids and times.
@@ -143,7 +143,6 @@ impl<'a> ImportedView<'a> {
 fn show(database: &str, imported: &Imported) -> String {
     let Imported { newest, time, oldest, since, states, created, .. } = imported;
     let (lineage, txid, time, since) = (newest.lineage, newest.txid, show_time(*time), show_time(*since));
-    format!(
-        "{database} lineage {lineage}: {states} states, txid {oldest} of {since} to {txid} of {time}; {created} objects created"
-    )
+    let (states, created) = (counted(*states, "state"), counted(*created, "object"));
+    format!("{database} lineage {lineage}: {states}, txid {oldest} of {since} to {txid} of {time}; {created} created")
 }

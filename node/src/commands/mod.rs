@@ -160,6 +160,11 @@ fn explain(error: &clap::Error) -> String {
     text[..end.unwrap_or(text.len())].trim_start_matches("error:").trim().to_owned()
 }
 
+/// A number with its noun: `1 object`, `2 objects`.
+fn counted(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
 fn run(cli: Cli) -> Result<ExitCode, CommandError> {
     // Files that commands write may have private data in them: only their owner may read them, unless they replace a
     // file that others can read.

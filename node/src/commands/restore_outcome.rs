@@ -6,6 +6,8 @@ use schemars::JsonSchema;
 use seawall_server::restore::{Estimate, Outcome, PlannedObject, Restored, show_time};
 use serde::Serialize;
 
+use super::counted;
+
 /// An outcome, as printed.
 #[derive(Serialize, JsonSchema)]
 #[serde(untagged)]
@@ -124,7 +126,8 @@ pub(super) fn show(database: &str, output: &Path, outcome: &Outcome) -> Vec<Stri
         )],
         Outcome::Planned { lineage, txid, objects, estimate } => {
             let bytes: u64 = objects.iter().map(|planned| planned.object.size).sum();
-            let head = format!("{database} lineage {lineage} txid {txid}: {} objects, {bytes} bytes", objects.len());
+            let count = counted(objects.len() as u64, "object");
+            let head = format!("{database} lineage {lineage} txid {txid}: {count}, {bytes} bytes");
             let lines = objects.iter().map(|planned| {
                 let object = &planned.object;
                 format!("  {} from {} up to txid {}, {} bytes", object.name, object.origin, planned.until, object.size)

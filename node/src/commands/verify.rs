@@ -9,7 +9,7 @@ use super::error::CommandError;
 use super::history::{LineageView, show_history};
 use super::progress::TerminalProgress;
 use super::source_args::SourceArgs;
-use super::{print, print_json};
+use super::{counted, print, print_json};
 
 /// Verify what a cluster or a destination holds, without restoring it: the end of every object, or with --deep every
 /// page of every state.
@@ -122,10 +122,11 @@ fn show(database: &str, source: &str, deep: bool, report: &Report) -> Vec<String
     lines.extend(report.unreadable.iter().map(|finding| found("cannot be read", finding)));
     lines.extend(report.unproven.iter().map(|finding| found("not proven", finding)));
     let Report { objects, bytes, states, .. } = report;
+    let (objects, states) = (counted(*objects, "object"), counted(*states, "state"));
     lines.push(if deep {
-        format!("read {objects} objects, {bytes} bytes; proved {states} states")
+        format!("read {objects}, {bytes} bytes; proved {states}")
     } else {
-        format!("checked the ends of {objects} objects; --deep reads all of them")
+        format!("checked the ends of {objects}; --deep reads all of them")
     });
     lines
 }

@@ -326,8 +326,8 @@ fn history_lists_what_can_be_restored_and_what_is_lost() {
          txid 12 of 2023-11-14T22:13:32.000Z\n  \
          txid 20 to 30, every transaction, of 2023-11-14T22:13:40.000Z to 2023-11-14T22:13:50.000Z\n  \
          level 0 in {url}: 2 objects, {logs} bytes\n  \
-         level 1 in {url}: 1 objects, {} bytes\n  \
-         snapshots in {url}: 1 objects, {} bytes\n",
+         level 1 in {url}: 1 object, {} bytes\n  \
+         snapshots in {url}: 1 object, {} bytes\n",
         size(history.squashed(Level::One, 13, 20).0),
         size(history.snapshot(12).0),
     );

@@ -102,7 +102,7 @@ fn all_databases_are_restored_and_what_fails_is_named() {
     stdout(&seawall([&whole[..], &["--force", "--timestamp", "2023-11-14T22:13:23Z"]].concat()));
     ["app.db", "tenants/acme.db", "x.db", "broken.db"].iter().for_each(|name| restored(name, 3));
     let planned = stdout(&seawall(["restore", "--all", "--dry-run", &url]));
-    assert!(planned.contains("tenants/acme lineage 1 txid 5: 1 objects"), "{planned}");
+    assert!(planned.contains("tenants/acme lineage 1 txid 5: 1 object,"), "{planned}");
 
     fails(&[&whole[..], &["--txid", "3"]].concat(), 2, &["cannot be used with"]);
     fails(&["restore", "--all", "-o", "out", &format!("{url}/nope")], 1, &["no database found at"]);

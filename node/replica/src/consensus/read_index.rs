@@ -85,8 +85,11 @@ pub(super) async fn own_read_index(raft: &Raft) -> Result<u64, ProposeError> {
         }
         Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(few))) => {
             // This node is among them.
-            let others = few.got.len().saturating_sub(1);
-            Err(ProposeError::Unknown(format!("only {others} of the other nodes answer")))
+            Err(ProposeError::Unknown(match few.got.len().saturating_sub(1) {
+                0 => "no other node answers".to_owned(),
+                1 => "only one other node answers".to_owned(),
+                others => format!("only {others} other nodes answer"),
+            }))
         }
         Err(error) => Err(ProposeError::Unknown(error.to_string())),
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use seawall_host::time::Instant;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Lineage, Txid, show_txids};
 
 use super::goal::Goal;
 
@@ -29,7 +29,7 @@ pub struct Exposed {
 
 impl fmt::Display for Exposed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: txid {} to {}", self.database, self.stored.next(), self.head)
+        write!(f, "{}: {}", self.database, show_txids(self.stored.next(), self.head))
     }
 }
 
@@ -87,6 +87,7 @@ mod tests {
         let other = Goal::Remove { id: 4 };
         assert_eq!(awaited.of(1, &other, exposed(9, 19), at(2)), exposed(9, 19), "another node is removed");
         assert_eq!(exposed(9, 19)[0].to_string(), "app: txid 10 to 19");
+        assert_eq!(exposed(2, 3)[0].to_string(), "app: txid 3");
     }
 
     #[test]

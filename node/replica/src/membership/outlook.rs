@@ -9,6 +9,7 @@ pub fn outlook(view: &MembershipView, bytes: u64) -> Vec<String> {
     let (voters, answer) = (view.voters.len(), view.reachable(&view.voters));
     let spare = answer.saturating_sub(majority(voters));
     let mut lines = vec![match spare {
+        0 if answer == 1 => "the only voter that answers must not fail".to_owned(),
         0 => format!("none of the {answer} voters that answer may fail: {} are needed", majority(voters)),
         _ => format!("{spare} of the {answer} voters that answer may fail: {} are needed", majority(voters)),
     }];
@@ -26,7 +27,10 @@ pub fn outlook(view: &MembershipView, bytes: u64) -> Vec<String> {
                     } else {
                         ""
                     };
-                    format!("remove-node {id}: {first}leaves {left} voters, of which {spare} may fail then")
+                    match left {
+                        1 => format!("remove-node {id}: {first}leaves 1 voter, which must not fail"),
+                        _ => format!("remove-node {id}: {first}leaves {left} voters, of which {spare} may fail then"),
+                    }
                 }
                 Decision::Refuse { reason, .. } => format!("remove-node {id}: refused: {reason}"),
                 Decision::Wait(reason) | Decision::Done(reason) => format!("remove-node {id}: {reason}"),

@@ -1,7 +1,7 @@
 //! Lineages of one database that continued at the same time. Only its owner knows which one to restore.
 
 use seawall_host::time::UnixMillis;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Lineage, Txid, show_txids};
 
 use super::options::When;
 use super::source::{Listing, RestoreSource, SourceObject};
@@ -56,7 +56,7 @@ pub(super) fn discarded_commits(listing: &Listing, when: When) -> Vec<String> {
         let last = listing.last_of(*lineage).filter(|last| *last > known)?;
         let by =
             listing.origins.get(lineage).map_or_else(String::new, |origin| format!(" by {}", show_beginner(origin)));
-        Some(format!("txid {} to {last}{by} (--lineage {lineage} restores it)", known.next()))
+        Some(format!("{}{by} (--lineage {lineage} restores it)", show_txids(known.next(), last)))
     };
     others.iter().filter(is_news).filter_map(tail).collect()
 }

@@ -127,7 +127,9 @@ pub(crate) async fn summary(
     let start = object.size.saturating_sub(LEN);
     let Some(end) = source.read_part(object, start, object.size - start) else { return Ok(None) };
     let end = end.await.map_err(NoSummary::Source)?;
-    let end = end.first_chunk().ok_or_else(|| NoSummary::Damaged(format!("{} bytes are no segment", end.len())))?;
+    let end = end
+        .first_chunk()
+        .ok_or_else(|| NoSummary::Damaged(format!("{} bytes are too few for a segment", end.len())))?;
     let summary = SegmentFooter::parse(end).map_err(|error| NoSummary::Damaged(error.to_string()))?.summary;
     let SegmentHeader { kind, lineage, first, last, .. } = summary.header;
     let name = &object.name;

@@ -50,7 +50,7 @@ pub(super) struct RecoverArgs {
     /// The node's configuration file, a node.yml or a seawall.yml.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Which of `machines` this is, if its addresses do not tell.
+    /// Which of `machines` this is, if that is not clear from its addresses.
     #[arg(long, value_name = "HOST", env = "SEAWALL_MACHINE")]
     machine: Option<String>,
     /// No node is left: begin again on this machine, which has no data, and continue the histories at the destinations.
