@@ -71,7 +71,7 @@ struct Guard {
 #[derive(Debug, Default)]
 struct LastLogged {
     at: Option<Instant>,
-    untold: u64,
+    suppressed: u64,
 }
 
 impl Access {
@@ -244,13 +244,13 @@ impl Access {
     pub(super) fn tell(&self, from: Option<IpAddr>, path: &str, cause: &str) {
         let mut last_logged = self.last_logged.lock();
         if last_logged.at.is_some_and(|at| at.elapsed() < LOG_INTERVAL) {
-            last_logged.untold += 1;
+            last_logged.suppressed += 1;
             return;
         }
-        let untold = std::mem::take(&mut last_logged.untold);
+        let suppressed = std::mem::take(&mut last_logged.suppressed);
         last_logged.at = Some(Instant::now());
         drop(last_logged);
-        tracing::warn!(from = from.map(tracing::field::display), path, cause, untold, "a call was refused");
+        tracing::warn!(from = from.map(tracing::field::display), path, cause, suppressed, "a call was refused");
     }
 }
 

@@ -54,14 +54,14 @@ pub(super) struct AuditLog(Mutex<BTreeMap<(Client, String), LastLogged>>);
 #[derive(Debug)]
 struct LastLogged {
     at: Instant,
-    untold: u64,
+    suppressed: u64,
 }
 
 /// What to do with an event that may be a repetition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LogDecision {
     /// Log it, with the number of repetitions that were not logged.
-    Write { untold: u64 },
+    Write { suppressed: u64 },
     /// Only count it, because it was logged recently.
     Counted,
     /// There is no room to remember it.
@@ -84,8 +84,8 @@ impl AuditLog {
 
     /// Logs that somebody was refused this; `details` say why.
     pub(super) fn refused(&self, client: Client, actor: &Actor, audit_event: AuditEvent<'_>) {
-        if let LogDecision::Write { untold } = self.turn(client, format!("{} refused", audit_event.event)) {
-            write(actor, audit_event, "refused", untold);
+        if let LogDecision::Write { suppressed } = self.turn(client, format!("{} refused", audit_event.event)) {
+            write(actor, audit_event, "refused", suppressed);
         }
     }
 
@@ -94,11 +94,11 @@ impl AuditLog {
         let mut all = self.0.lock();
         if let Some(last) = all.get_mut(&key) {
             if last.at.elapsed() < REPEAT_INTERVAL {
-                last.untold += 1;
+                last.suppressed += 1;
                 return LogDecision::Counted;
             }
             last.at = Instant::now();
-            return LogDecision::Write { untold: std::mem::take(&mut last.untold) };
+            return LogDecision::Write { suppressed: std::mem::take(&mut last.suppressed) };
         }
         if all.len() >= MAX_REMEMBERED {
             all.retain(|_, last| last.at.elapsed() < REPEAT_INTERVAL);
@@ -106,12 +106,12 @@ impl AuditLog {
         if all.len() >= MAX_REMEMBERED {
             return LogDecision::NoRoom;
         }
-        all.insert(key, LastLogged { at: Instant::now(), untold: 0 });
-        LogDecision::Write { untold: 0 }
+        all.insert(key, LastLogged { at: Instant::now(), suppressed: 0 });
+        LogDecision::Write { suppressed: 0 }
     }
 }
 
-fn write(actor: &Actor, audit_event: AuditEvent<'_>, result: &str, untold: u64) {
+fn write(actor: &Actor, audit_event: AuditEvent<'_>, result: &str, suppressed: u64) {
     let AuditEvent { event, database, details } = audit_event;
     tracing::info!(
         target: "audit",
@@ -122,7 +122,7 @@ fn write(actor: &Actor, audit_event: AuditEvent<'_>, result: &str, untold: u64) 
         certificate = actor.certificate.as_deref(),
         address = actor.address.map(|address| address.to_string()),
         details,
-        untold = (untold > 0).then_some(untold),
+        suppressed = (suppressed > 0).then_some(suppressed),
     );
 }
 
@@ -135,11 +135,11 @@ mod tests {
         seawall_host::real::install();
         let log = AuditLog::default();
         let turn = |client, what: &str| log.turn(Client::Key(client), what.to_owned());
-        let first = LogDecision::Write { untold: 0 };
+        let first = LogDecision::Write { suppressed: 0 };
         assert_eq!((turn(1, "claim"), turn(1, "claim")), (first, LogDecision::Counted));
         assert_eq!((turn(2, "claim"), turn(1, "restore")), (first, first));
         let strangers = (3..10_000).filter(|client| turn(*client, "claim") != LogDecision::NoRoom);
         assert_eq!(strangers.count(), MAX_REMEMBERED - 3);
-        assert_eq!(log.0.lock()[&(Client::Key(1), "claim".to_owned())].untold, 1);
+        assert_eq!(log.0.lock()[&(Client::Key(1), "claim".to_owned())].suppressed, 1);
     }
 }
