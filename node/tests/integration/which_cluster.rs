@@ -16,7 +16,7 @@ fn the_environment_or_client_yml_names_the_cluster_for_every_command() {
         (vec!["status"], "cluster test, leader node 1"),
         (vec!["databases"], "DATABASE"),
         (vec!["databases", "remove", "app", "--cancel"], "app"),
-        (vec!["status", "--details"], "voters that answer may fail"),
+        (vec!["status", "--details"], "the only voter that answers must not fail"),
         (vec!["cluster", "promote", "1"], "already: "),
     ] {
         let run = |variables: &[(&str, &str)], more: &[&str]| {
