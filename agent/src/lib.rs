@@ -159,7 +159,8 @@ impl Agent {
         refuse_duplicates(&config.databases).await?;
         let agent_id = random::u64();
         let clock = Arc::new(ClusterClock::default());
-        let roster = Roster::new(config.cluster);
+        let is_among_machines = config.placement == Placement::AmongMachines;
+        let roster = Roster::new(config.cluster).followed(is_among_machines);
         let databases = Databases::new(roster.clone());
         let cluster = Cluster::new(roster, config.credentials, clock);
         let keeping_time = task::spawn_owned(refresh_clock(cluster.another()));
@@ -170,8 +171,7 @@ impl Agent {
         );
         fleet.follow(config.databases, config.searches);
         let handle = fleet.handle();
-        let may_lack_files = config.placement == Placement::AmongMachines;
-        let logging = task::spawn_owned(log_problems(databases.clone(), may_lack_files));
+        let logging = task::spawn_owned(log_problems(databases.clone(), is_among_machines));
         let tasks = vec![keeping_time, attending, logging, task::spawn_owned(fleet.run())];
         let server = match config.socket {
             Some(path) => Some(service::serve(path, databases.clone(), config.placement).await?),

@@ -235,7 +235,7 @@ impl Driver {
         };
         let mut head = granted.head.clone().unwrap_or_default();
         let (database, epoch) = (&self.config.name, granted.epoch);
-        tracing::info!(%database, epoch, lineage = head.lineage, txid = head.txid, "claimed");
+        tracing::info!(%database, epoch, lineage = %Lineage(head.lineage), txid = head.txid, "claimed");
         if reason.is_some() {
             // Continuing from the WAL would only end in the same way.
             head.wal = None;
@@ -389,8 +389,8 @@ impl Driver {
                     self.superseded = (held.agent_label != self.config.label).then_some((file, noted));
                     self.shared.end_turn();
                     format!(
-                        "`{}` is shipped by another agent, {} (epoch {}): stop that agent, or start this one with \
-                         --take-over",
+                        "`{}` is shipped by another agent, {} (epoch {}): if this copy is out of date, stop using it; \
+                         if it is the current one, stop that agent, or start this one with --take-over",
                         self.config.name, held.agent_label, held.epoch
                     )
                 }

@@ -17,7 +17,7 @@ use seawall_proto::v1::{
 };
 use seawall_server::restore::show_time;
 use serde::Serialize;
-use tonic::Response;
+use tonic::{Code, Response, Status};
 
 use super::agent_view::AgentView;
 use super::beside::find_socket;
@@ -25,7 +25,7 @@ use super::client_args::{Client, ClientArgs};
 use super::error::CommandError;
 use super::holdings_view::HoldingsView;
 use super::run::DEFAULT_CONFIG;
-use crate::config::{NODE_SOCKET, RunConfig, process_environment};
+use crate::config::{NODE_SOCKET, RunConfig, machine, process_environment};
 use crate::status::whole_status;
 
 /// How long a node may take to answer; it waits for its peers in that time.
@@ -37,12 +37,17 @@ const CLUSTER_VARIABLE: &str = "SEAWALL_CLUSTER";
 /// Which cluster.
 #[derive(Args)]
 pub(super) struct ClusterArgs {
-    /// Nodes of the cluster; one that answers is enough [default: $SEAWALL_CLUSTER, or those of the client.yml, or of
-    /// the `seawall run` in this directory].
-    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
+    /// Nodes of the cluster, with their ports unless those are 7400; one that answers is enough [default:
+    /// $SEAWALL_CLUSTER, or those of the client.yml, or of the `seawall run` in this directory].
+    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = node_address)]
     cluster: Vec<Address>,
     #[command(flatten)]
     pub(super) client: ClientArgs,
+}
+
+/// The address of a node. As in `machines`, the port may be left out.
+fn node_address(text: &str) -> Result<Address, String> {
+    text.parse::<Address>().or_else(|error| machine(text).map_err(|_| error.to_string()))
 }
 
 impl ClusterArgs {
@@ -52,7 +57,7 @@ impl ClusterArgs {
             return Ok(self.cluster.clone());
         }
         let Some(text) = process_environment(CLUSTER_VARIABLE) else { return self.client.cluster().await };
-        let nodes: Result<Vec<Address>, _> = text.split(',').map(|node| node.trim().parse()).collect();
+        let nodes: Result<Vec<Address>, _> = text.split(',').map(|node| node_address(node.trim())).collect();
         nodes.map_err(|error| CommandError::usage(format!("{CLUSTER_VARIABLE}: {error}")))
     }
 
@@ -91,18 +96,29 @@ pub(super) async fn status_of(nodes: &[Address], options: &ChannelOptions) -> Re
             async move {
                 let request = GetStatusRequest { local_only: false, from };
                 match time::timeout(ANSWER_TIMEOUT, client.get_status(request)).await {
-                    Ok(answer) => answer.map(Response::into_inner).map_err(|status| status.message().to_owned()),
-                    Err(_) => Err(format!("no answer within {ANSWER_TIMEOUT:?}")),
+                    Ok(answer) => answer.map(Response::into_inner),
+                    Err(_) => Err(Status::deadline_exceeded(format!("no answer within {ANSWER_TIMEOUT:?}"))),
                 }
             }
         };
         match whole_status(ask).await {
             Ok(status) => return Ok(status),
-            Err(cause) => failures.push(format!("{address}: {cause}")),
+            Err(cause) => failures.push((address, cause)),
         }
     }
-    let failures = failures.join("; ");
-    Err(CommandError::failure(format!("no node answers ({failures}): check the addresses, and that a node is running")))
+    Err(CommandError::failure(no_status(&failures)))
+}
+
+/// Why none of these nodes has given its status, and what to do.
+fn no_status(failures: &[(&Address, Status)]) -> String {
+    let causes: Vec<String> =
+        failures.iter().map(|(address, cause)| format!("{address}: {}", cause.message())).collect();
+    let causes = causes.join("; ");
+    if failures.iter().any(|(_, cause)| matches!(cause.code(), Code::Unauthenticated | Code::PermissionDenied)) {
+        format!("access is denied ({causes}): check your credentials")
+    } else {
+        format!("no node answers ({causes}): check the addresses, and that a node is running")
+    }
 }
 
 /// A node, as printed.
@@ -246,4 +262,27 @@ pub(super) fn database_rows(databases: &[DatabaseView]) -> Vec<Vec<String>> {
         row
     });
     std::iter::once(heading.map(str::to_owned).to_vec()).chain(rows).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_denies_access_has_answered() {
+        let node: Address = "a:1".parse().unwrap();
+        let (down, denies) = ((&node, Status::unavailable("down")), (&node, Status::unauthenticated("unknown token")));
+        assert!(no_status(std::slice::from_ref(&down)).starts_with("no node answers (a:1: down)"));
+        assert_eq!(
+            no_status(&[down, denies]),
+            "access is denied (a:1: down; a:1: unknown token): check your credentials"
+        );
+    }
+
+    #[test]
+    fn a_node_has_the_port_of_machines_unless_it_names_one() {
+        for (text, expected) in [("127.0.0.1", "127.0.0.1:7400"), ("a:1", "a:1"), ("unix:/a.sock", "unix:/a.sock")] {
+            assert_eq!(node_address(text).unwrap().to_string(), expected);
+        }
+    }
 }

@@ -44,7 +44,7 @@ pub(super) struct RunArgs {
     /// The configuration file, a seawall.yml or a litestream.yml [default: seawall.yml].
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Which of `machines` this is, if that cannot be detected.
+    /// Which of `machines` this is, if that is not clear from its addresses.
     #[arg(long, value_name = "HOST", env = "SEAWALL_MACHINE")]
     machine: Option<String>,
     #[command(flatten)]
@@ -140,7 +140,7 @@ impl RunArgs {
 }
 
 /// Makes `node` the one of this machine. `machines` is the list in `file`, and `named` says which of them this is, if
-/// its addresses do not tell.
+/// that is not clear from its addresses.
 pub(super) async fn join(
     machines: &Machines,
     node: &mut NodeConfig,

@@ -110,12 +110,21 @@ fn a_damaged_object_is_told_on_standard_error_and_another_serves() {
 }
 
 #[test]
+fn manual_pages_get_their_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let output = seawall(directory.path(), &["completions", "--man", "man/man1"]);
+    assert!(output.status.success(), "{}", stderr(&output));
+    assert!(directory.path().join("man/man1/seawall.1").exists());
+}
+
+#[test]
 fn restore_fails_clearly() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();
     let history = History::random(3, 3);
     upload(path, &[history.log(1, 3)]);
     fails(&seawall(path, &["restore", "-o", "x.db", "file://backups/nope"]), 1, "nothing to restore");
+    fails(&seawall(path, &["restore", "-o", "x.db", "file://backups"]), 1, "did you mean file://backups/app?");
     fails(&seawall(path, &["restore", "-o", "x.db", "backups/app"]), 2, "file:///backups/app");
     fails(&seawall(path, &["restore", "-o", "x.db", "ftp://host/app"]), 2, "is not a destination");
     fails(
@@ -150,7 +159,7 @@ fn what_cannot_be_reached_is_named_with_advice() {
     let path = directory.path();
     fails(&seawall(path, &["status", "--cluster", "127.0.0.1:1"]), 1, "(127.0.0.1:1: connection refused)");
     fails(&seawall(path, &["databases", "--cluster", "127.0.0.1:1,127.0.0.1:2"]), 1, "127.0.0.1:2");
-    fails(&seawall(path, &["status", "--cluster", "nowhere"]), 2, "HOST:PORT");
+    fails(&seawall(path, &["status", "--cluster", "no:where"]), 2, "HOST:PORT");
     fails(&seawall(path, &["sync", "app"]), 1, "/agent.sock: ");
     fails(&seawall(path, &["sync", "../app"]), 2, "not a database name");
     fails(&seawall(path, &["sync", "app", "--timeout", "soon"]), 2, "--timeout");
@@ -317,8 +326,8 @@ fn history_lists_what_can_be_restored_and_what_is_lost() {
          txid 12 of 2023-11-14T22:13:32.000Z\n  \
          txid 20 to 30, every transaction, of 2023-11-14T22:13:40.000Z to 2023-11-14T22:13:50.000Z\n  \
          level 0 in {url}: 2 objects, {logs} bytes\n  \
-         level 1 in {url}: 1 objects, {} bytes\n  \
-         snapshots in {url}: 1 objects, {} bytes\n",
+         level 1 in {url}: 1 object, {} bytes\n  \
+         snapshots in {url}: 1 object, {} bytes\n",
         size(history.squashed(Level::One, 13, 20).0),
         size(history.snapshot(12).0),
     );
