@@ -2,6 +2,7 @@
 
 use seawall_host::time::UnixMillis;
 use seawall_proto::position::{Lineage, Txid, show_txids};
+use seawall_proto::v1;
 
 use super::options::When;
 use super::source::{Listing, RestoreSource, SourceObject};
@@ -48,17 +49,30 @@ pub(super) fn discarded_commits(listing: &Listing, when: When) -> Vec<String> {
     let (line, ancestry) = (listing.line_of(*newest), listing.ancestry());
     let parent = listing.origins.get(newest).and_then(|origin| origin.parent).unwrap_or_default();
     let is_news = |lineage: &&Lineage| {
+        if lineage.0 == parent.lineage && parent.txid > 0 {
+            return true;
+        }
         let mut earlier = line.iter().rev().filter(|later| *later != newest);
         ancestry.is_settled(**lineage, *newest) && !earlier.any(|later| ancestry.is_settled(**lineage, *later))
     };
     let tail = |lineage: &Lineage| {
-        let known = if parent.lineage == lineage.0 { Txid(parent.txid) } else { Txid::NONE };
+        let known = if parent.lineage == lineage.0 { continued_at(listing, *newest, parent) } else { Txid::NONE };
         let last = listing.last_of(*lineage).filter(|last| *last > known)?;
         let by =
             listing.origins.get(lineage).map_or_else(String::new, |origin| format!(" by {}", show_beginner(origin)));
         Some(format!("{}{by} (--lineage {lineage} restores it)", show_txids(known.next(), last)))
     };
     others.iter().filter(is_news).filter_map(tail).collect()
+}
+
+/// The last transaction of its `parent` that `lineage` has. A file that was shipped before does not say how far it is,
+/// so the origin names the newest state at that time. But an old copy begins with the checksum of an earlier one.
+fn continued_at(listing: &Listing, lineage: Lineage, parent: v1::State) -> Txid {
+    let names = || listing.objects.iter().map(|object| object.name);
+    let first = names().find(|name| name.lineage == lineage && name.last == Txid(1)).map(|name| name.checksum_after);
+    let same = names().filter(|name| name.lineage.0 == parent.lineage && Some(name.checksum_after) == first);
+    let is_exact = first.is_some_and(|first| first.0 == parent.checksum);
+    same.map(|name| name.last).max().filter(|_| !is_exact).unwrap_or(Txid(parent.txid))
 }
 
 /// Whether the lineage that ends with `last` had ended before its successor `next` began. If not, the times decide.
@@ -80,4 +94,36 @@ fn describe(listing: &Listing, lineage: Lineage, last: Option<UnixMillis>) -> St
         .get(&lineage)
         .map_or_else(String::new, |origin| format!(", begun by {}", show_beginner(origin)));
     format!("{lineage}: last commit {last}{by}")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use seawall_proto::checksum::Checksum;
+    use seawall_proto::object_name::{Level, ObjectName};
+
+    use super::*;
+
+    /// Lineage 1 has the txids 1 to 4, whose checksums are ten times that. Lineage 2 begins with `checksum`, and its
+    /// origin names `txid`.
+    fn left_out(txid: u64, checksum: u64) -> Vec<String> {
+        let object = |lineage, txid, checksum| {
+            let (lineage, txid, checksum_after) = (Lineage(lineage), Txid(txid), Checksum(checksum));
+            let name = ObjectName { lineage, level: Level::Log, first: txid, last: txid, checksum_after, base: None };
+            SourceObject::listed(&Arc::from("here"), name, 100)
+        };
+        let objects = (1..=4).map(|txid| object(1, txid, 10 * txid)).chain([object(2, 1, checksum)]).collect();
+        let parent = Some(v1::State { lineage: 1, txid, checksum: 10 * txid, fenced: false });
+        let origins = [(Lineage(2), v1::Origin { parent, ..v1::Origin::default() })].into();
+        discarded_commits(&Listing { objects, origins, ..Listing::default() }, When::Newest)
+    }
+
+    #[test]
+    fn names_the_commits_of_the_parent_that_the_newest_lineage_lacks() {
+        let tail = ["txid 3 to 4 (--lineage 1 restores it)"];
+        assert_eq!(left_out(2, 99), tail, "a file that was restored earlier");
+        assert_eq!(left_out(4, 20), tail, "an old copy");
+        assert!(left_out(4, 40).is_empty() && left_out(4, 99).is_empty());
+    }
 }

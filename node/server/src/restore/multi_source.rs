@@ -8,6 +8,7 @@ use futures::future::{BoxFuture, join_all};
 use seawall_host::time;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::v1;
 
 use super::plan::{self, Goal};
 use super::source::{ByteStream, Listing, PartRead, RestoreSource, SearchScope, SourceError, SourceObject};
@@ -154,7 +155,13 @@ fn merge<'a>(found: Vec<(usize, Listing)>, name: impl Fn(usize) -> &'a str, coun
     let mut warned = BTreeSet::new();
     for (number, listing) in found {
         merged.warnings.extend(listing.warnings);
-        merged.origins.extend(listing.origins);
+        for (lineage, origin) in listing.origins {
+            // A destination that was behind names an earlier state of the parent.
+            let txid = |origin: &v1::Origin| origin.parent.map(|parent| parent.txid);
+            if merged.origins.get(&lineage).is_none_or(|known| txid(known) <= txid(&origin)) {
+                merged.origins.insert(lineage, origin);
+            }
+        }
         merged.fences.extend(listing.fences);
         merged.unlisted.extend(listing.unlisted);
         for object in listing.objects {

@@ -105,20 +105,18 @@ impl<'a> Search<'a> {
         if self.options.lineage.is_some() || self.listing.head.is_some() || mutant("fork-passed-over") {
             return Ok(());
         }
+        let lineages = fork::competing_lineages(self.source, &self.listing, self.options.when).await;
+        if let Some(newest) = self.listing.lineages_by(self.options.when).last().filter(|_| !lineages.is_empty()) {
+            let origin = self.source.describe().to_owned();
+            return Err(RestoreError::Forked { origin, lineages, newest: *newest });
+        }
         for tail in fork::discarded_commits(&self.listing, self.options.when) {
             let message = format!("not restored, because another machine took over without these commits: {tail}");
             if self.warned.insert(message.clone()) {
                 self.progress.warn(&message);
             }
         }
-        let lineages = fork::competing_lineages(self.source, &self.listing, self.options.when).await;
-        match self.listing.lineages_by(self.options.when).last() {
-            Some(newest) if !lineages.is_empty() => {
-                let origin = self.source.describe().to_owned();
-                Err(RestoreError::Forked { origin, lineages, newest: *newest })
-            }
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     /// Takes over from the previous writer, once everything else has been read, and then lists what the source has by
