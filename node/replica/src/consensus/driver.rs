@@ -26,6 +26,9 @@ const MAX_FAILURES: u32 = 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long after a failed snapshot the next attempt starts.
 const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(10);
+/// A snapshot is due after this many entries, however small they are: until they are purged, each takes some hundred
+/// bytes of memory, and is applied again at a start.
+const SNAPSHOT_ENTRIES: u64 = 100_000;
 /// A node that lacks no more entries than this counts as caught up.
 const ON_ITS_WAY: u64 = 1000;
 /// A leader that no majority has answered for this long may be cut off. By then another node may lead: an election
@@ -161,6 +164,11 @@ pub(super) async fn shorten_log(
         let target = snapshot.saturating_sub(entries_within(keep, snapshot_bytes, kept_bytes));
         let durable_on_all = |backlog: &Arc<Backlog>| backlog.durable_on_all(&live, space.own().destination_limit);
         let target = backlog.as_ref().map_or(target, |backlog| target.min(durable_on_all(backlog)));
+        let is_long = || {
+            now.last_applied.map_or(0, |id| id.index).saturating_sub(snapshot) >= SNAPSHOT_ENTRIES
+                || live.lock().bytes_since_snapshot >= snapshot_bytes
+                || live.ended_bytes() >= snapshot_bytes
+        };
         let asked = if target > purged {
             if let Some(lowest) = live.log.pins().first().filter(|_| live.lock().released)
                 && let Err(error) = payloads.remove_below(lowest.from_index.min(target)).await
@@ -169,9 +177,7 @@ pub(super) async fn shorten_log(
             }
             raft.trigger().purge_log(target).await
         } else if (tried_at != Some(snapshot) || time::Instant::now() >= retry_at)
-            && (transfers.take_request()
-                || (live.lock().bytes_since_snapshot >= snapshot_bytes || live.ended_bytes() >= snapshot_bytes)
-                    && !(space.own().has_plenty() && is_waited_for(&transfers, &now)))
+            && (transfers.take_request() || is_long() && !(space.own().has_plenty() && is_waited_for(&transfers, &now)))
         {
             // Do not ask again each time while a snapshot takes long or fails.
             (tried_at, retry_at) = (Some(snapshot), time::Instant::now() + SNAPSHOT_RETRY_DELAY);
