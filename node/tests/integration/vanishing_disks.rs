@@ -111,3 +111,23 @@ fn a_history_that_the_new_one_builds_on_is_missed_long_before_the_next_verificat
     wait_for("a snapshot replaces it", TIMEOUT, || restore().status.success());
     assert!(lineages().any(|lineage| lineage.join("snapshot").exists()));
 }
+
+#[test]
+fn a_plain_sync_fails_once_another_machine_has_taken_over_at_any_destination() {
+    let directory = tempfile::tempdir().unwrap();
+    let (old, new) = (directory.path().join("old"), directory.path().join("new"));
+    std::fs::create_dir(&old).unwrap();
+    application::create(&old.join("app.db"));
+    let _process = run(&old, &["app.db", "file://../one/app", "file://../two/app"]);
+    stdout(&seawall_in(&old, &["sync", "--receipt", "all", "app"]));
+    stdout(&seawall_in(&new, &["run", "app.db", "file://../one/app", "--", "true"]));
+    application::write(&old.join("app.db"), SEED, Some(1));
+    assert!(!seawall_in(&old, &["sync", "--receipt", "all", "app"]).status.success());
+    stdout(&seawall_in(&old, &["sync", "--receipt", "quorum", "app"]));
+    wait_for("the other destination has the commit", TIMEOUT, || {
+        seawall_in(&old, &["restore", "--force", "-o", "copy.db", "file://../two/app"]).status.success()
+            && application::read_commits(&old.join("copy.db")) == 1
+    });
+    let refused = seawall_in(&old, &["sync", "app"]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("took over"), "{refused:?}");
+}

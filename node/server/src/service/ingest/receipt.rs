@@ -70,8 +70,11 @@ impl Shared {
             }
             let errors = |name: &str| self.fanout.last_error(&database, name);
             let mut receipt = receipt(Some(&view), lineage, txid, &wanted, errors);
-            receipt.reached |= request.until_safe && receipt.destinations.values().any(|has| *has >= txid.0);
-            if receipt.reached || self.fanout.is_fenced_off(&database, &wanted) {
+            // Whoever took over at one destination may not have read the others.
+            let is_fenced_off = self.fanout.is_fenced_off(&database, &wanted);
+            let is_anywhere = receipt.destinations.values().any(|has| *has >= txid.0);
+            receipt.reached |= request.until_safe && is_anywhere && !is_fenced_off;
+            if receipt.reached || is_fenced_off {
                 return Ok(Outcome::Receipt(receipt));
             }
             if !is_asked_for && view.head.lineage == lineage.0 && view.head.txid >= txid.0 {
