@@ -24,8 +24,8 @@ use crate::config::{DEFAULT_SOCKET, RunConfig, process_environment};
 
 /// How much longer than its time-out the agent may take, to say that it has passed.
 const ANSWER_MARGIN: Duration = Duration::from_secs(2);
-/// How long to wait for an agent that may have been started a moment ago.
-const START_TIME: Duration = Duration::from_secs(5);
+/// How long to look for an agent that may have been started here a moment ago.
+const START_TIME: Duration = Duration::from_secs(10);
 const START_POLL: Duration = Duration::from_millis(50);
 
 /// Make the local agent ship everything committed so far, and wait for a receipt.
@@ -95,7 +95,7 @@ impl SyncArgs {
             let mut client = AgentClient::new(Channel::new(&Address::Unix(socket), ChannelOptions::default()));
             let answer = time::timeout(self.timeout + ANSWER_MARGIN, client.sync(request.clone())).await;
             let is_absent = matches!(&answer, Ok(Err(status)) if status.code() == Code::Unavailable);
-            if !is_absent || time::Instant::now() >= started_by {
+            if !is_absent || self.socket.is_some() || time::Instant::now() >= started_by {
                 break (shown, answer);
             }
             time::sleep(START_POLL).await;
