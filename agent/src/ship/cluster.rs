@@ -196,6 +196,11 @@ impl Cluster {
         !self.roster.is_of(&self.claimed)
     }
 
+    /// Whether another cluster may turn out to be the right one.
+    pub(super) fn is_provisional(&self) -> bool {
+        self.roster.is_provisional()
+    }
+
     /// Asks all nodes which cluster they belong to, if that is not known yet, or was chosen because some were silent.
     pub(super) async fn confirm_cluster(&mut self) {
         if (self.roster.is_provisional() || self.roster.is_unidentified())

@@ -372,7 +372,7 @@ impl Driver {
                 Ok(Outcome::OtherCopy(_)) if checksum.is_none() => return Ok(None),
                 Ok(Outcome::OtherCopy(other)) => {
                     sometimes("copy refused that does not continue the newest state");
-                    self.superseded = Some((file, noted));
+                    self.note_superseded((file, noted));
                     self.set(DatabaseState::Refused, other_copy::describe(&self.config.name, &other));
                     self.shared.end_turn();
                     time::sleep(random::jitter(self.refusals.next_wait())).await;
@@ -386,7 +386,9 @@ impl Driver {
                 }
                 Ok(Outcome::Held(held)) => {
                     // An agent with the same label is the previous one here, which has died.
-                    self.superseded = (held.agent_label != self.config.label).then_some((file, noted));
+                    if held.agent_label != self.config.label {
+                        self.note_superseded((file, noted));
+                    }
                     self.shared.end_turn();
                     format!(
                         "`{}` is shipped by another agent, {} (epoch {}): if this copy is out of date, stop using it; \
@@ -404,6 +406,13 @@ impl Driver {
             };
             self.set(DatabaseState::Claiming, problem);
             time::sleep(random::jitter(CLAIM_PAUSE)).await;
+        }
+    }
+
+    /// Remembers that the cluster follows another file than this one, unless it may be the wrong cluster.
+    fn note_superseded(&mut self, file: IdentifiedFile) {
+        if !self.cluster.is_provisional() {
+            self.superseded = Some(file);
         }
     }
 
