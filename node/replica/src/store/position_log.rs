@@ -182,7 +182,7 @@ impl PositionLog {
         }
     }
 
-    /// Writes records, with their keys, to the map. Those of a lineage are next to each other, in ascending order. Those
+    /// Writes records, with their keys, to the map. Those of a lineage are in ascending order, and mostly together. Those
     /// that are not newer than what the map has are left out, so that runs do not overlap.
     async fn append(&self, records: &[(Bytes, SegmentRecord)]) -> Result<(), KvError> {
         let _appending = self.appending.lock().await;

@@ -20,7 +20,8 @@ use super::upload::{UploadError, unpaced};
 use super::{CommittedLog, FanoutOptions, page_hashes};
 use crate::restore::plan::{Goal, plan};
 use crate::restore::{
-    DestinationSource, NoSummary, SourceObject, list_names, list_segments, origin_of, reachable, show_beginner, summary,
+    DestinationSource, NoSummary, SourceObject, leads_nowhere, list_names, list_segments, origin_of, show_beginner,
+    summary,
 };
 
 /// How many objects to read in search of a state that the cluster does not know.
@@ -85,11 +86,7 @@ pub(super) async fn record_origin(
     let listed = names.into_iter().filter_map(|(name, size)| Some((name.parse().ok()?, size)));
     let listed: Vec<(ObjectName, u64)> = listed.collect();
     let known = view.destinations.get(&named.name).filter(|known| known.lineage == lineage.0);
-    let is_useless = known.is_some_and(|known| known.watermark > 0) && {
-        let here = Arc::from(destination.url());
-        let objects: Vec<_> = listed.iter().map(|(name, size)| SourceObject::listed(&here, *name, *size)).collect();
-        reachable(&objects, &|_| true, lineage).is_empty()
-    };
+    let is_useless = known.is_some_and(|known| known.watermark > 0) && leads_nowhere(&listed, lineage);
     let (own, others): (Vec<_>, Vec<_>) = listed.into_iter().partition(|(name, _)| name.lineage == lineage);
     let is_new = own.is_empty();
     if !known.is_some_and(|known| known.detached)

@@ -12,6 +12,16 @@ use super::source::SourceObject;
 /// The origins of lineages, as far as they are known.
 pub type Origins = BTreeMap<Lineage, v1::Origin>;
 
+/// Adds the origins at another destination. One that was behind names an earlier state of a lineage's parent.
+pub(crate) fn add_origins(known: &mut Origins, more: Origins) {
+    let txid = |origin: &v1::Origin| origin.parent.map(|parent| parent.txid);
+    for (lineage, origin) in more {
+        if known.get(&lineage).is_none_or(|known| txid(known) <= txid(&origin)) {
+            known.insert(lineage, origin);
+        }
+    }
+}
+
 /// At one destination, the number of the fence after which each lineage began.
 pub type Fences = BTreeMap<Lineage, u64>;
 

@@ -30,6 +30,7 @@ mod target;
 mod times;
 mod verify;
 
+pub(crate) use ancestry::add_origins;
 pub use ancestry::{Fences, Origins};
 pub(crate) use chains::Chains;
 pub use cluster_source::ClusterSource;
@@ -43,7 +44,7 @@ pub use inventory::{NewestState, Stored, find_databases, newest_states};
 pub use multi_source::MultiSource;
 pub use options::{DEFAULT_CHECKPOINT_INTERVAL, DEFAULT_PARALLELISM, RestoreOptions, When};
 pub use outcome::{Estimate, Outcome, PlannedObject, Progress, Restored};
-pub(crate) use plan::{Reach, borrowed, reachable};
+pub(crate) use plan::{Reach, borrowed, leads_nowhere, reachable};
 pub use run::{known_as, note, restore};
 pub use seawall_destination::IntegrityCheck;
 pub use shell::shell_word;

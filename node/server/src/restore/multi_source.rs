@@ -8,8 +8,8 @@ use futures::future::{BoxFuture, join_all};
 use seawall_host::time;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::position::{Lineage, Position, Txid};
-use seawall_proto::v1;
 
+use super::ancestry::add_origins;
 use super::plan::{self, Goal};
 use super::source::{ByteStream, Listing, PartRead, RestoreSource, SearchScope, SourceError, SourceObject};
 
@@ -155,13 +155,7 @@ fn merge<'a>(found: Vec<(usize, Listing)>, name: impl Fn(usize) -> &'a str, coun
     let mut warned = BTreeSet::new();
     for (number, listing) in found {
         merged.warnings.extend(listing.warnings);
-        for (lineage, origin) in listing.origins {
-            // A destination that was behind names an earlier state of the parent.
-            let txid = |origin: &v1::Origin| origin.parent.map(|parent| parent.txid);
-            if merged.origins.get(&lineage).is_none_or(|known| txid(known) <= txid(&origin)) {
-                merged.origins.insert(lineage, origin);
-            }
-        }
+        add_origins(&mut merged.origins, listing.origins);
         merged.fences.extend(listing.fences);
         merged.unlisted.extend(listing.unlisted);
         for object in listing.objects {

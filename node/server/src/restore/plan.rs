@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
-use seawall_proto::object_name::Level;
+use seawall_proto::object_name::{Level, ObjectName};
 use seawall_proto::position::{Lineage, Txid};
 
 use super::chains::Chains;
@@ -188,6 +189,13 @@ pub struct Reach {
 /// Every state of `lineage` that can be rebuilt, ascending by the first state of each object; ranges may overlap.
 pub fn reachable(objects: &[SourceObject], usable: &impl Fn(usize) -> bool, lineage: Lineage) -> Vec<Reach> {
     Chains::new(objects, usable).reachable(lineage)
+}
+
+/// Whether no state of `lineage` can be rebuilt from the objects with these names and sizes.
+pub(crate) fn leads_nowhere(listed: &[(ObjectName, u64)], lineage: Lineage) -> bool {
+    let here = Arc::from("");
+    let objects: Vec<_> = listed.iter().map(|(name, size)| SourceObject::listed(&here, *name, *size)).collect();
+    reachable(&objects, &|_| true, lineage).is_empty()
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use seawall_host::time;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Lineage, Position, Txid, show_txids};
 use seawall_proto::segment::concat;
 use seawall_proto::v1;
 use seawall_replica::consensus::{ProposeError, Replica};
@@ -28,7 +28,7 @@ use tonic::{Request, Response, Status};
 use self::described::Described;
 use self::pieces::{GROUP_BYTES, PieceStream, described, group, window};
 use crate::fanout::Destinations;
-use crate::restore::{DestinationSource, Origins, RestoreSource, SourceObject, list_all, list_segments};
+use crate::restore::{DestinationSource, Origins, RestoreSource, SourceObject, add_origins, list_all, list_segments};
 use crate::security::Caller;
 
 /// The name under which a node offers its own image and log.
@@ -189,21 +189,18 @@ impl RestoreService {
             && records.last().is_some_and(|record| record.last == wanted.last);
         let bytes: u64 = records.iter().map(|record| record.bytes).sum();
         if !whole || (records.len() > 1 && bytes > GROUP_BYTES) {
-            return Err(gone(format!("txid {} to {}", wanted.first, wanted.last)));
+            return Err(gone(show_txids(wanted.first, wanted.last)));
         }
         if let [large] = &records[..]
             && large.bytes > GROUP_BYTES
         {
-            return self
-                .read_large(large)
-                .await?
-                .ok_or_else(|| gone(format!("txid {} to {}", large.first, large.last)));
+            return self.read_large(large).await?.ok_or_else(|| gone(show_txids(large.first, large.last)));
         }
         let mut segments = Vec::new();
         for record in &records {
             match self.replica.segment_bytes(record).await {
                 Ok(Some(parts)) => segments.push(parts),
-                Ok(None) => return Err(gone(format!("txid {} to {}", record.first, record.last))),
+                Ok(None) => return Err(gone(show_txids(record.first, record.last))),
                 Err(error) => return Err(Status::data_loss(error.to_string())),
             }
         }
@@ -312,10 +309,11 @@ impl v1::restore_server::Restore for RestoreService {
                     (named, listing.unwrap_or_else(late))
                 }
             });
+            let mut found = Origins::new();
             for (named, listing) in futures::future::join_all(listings).await {
                 match listing {
                     Ok((segments, origins)) => {
-                        answer.origins.extend(origins.into_iter().map(|(lineage, origin)| (lineage.0, origin)));
+                        add_origins(&mut found, origins);
                         answer.objects.extend(segments.into_iter().map(|(object, size)| v1::RestoreObject {
                             source: named.name.clone(),
                             lineage: object.lineage.0,
@@ -330,6 +328,7 @@ impl v1::restore_server::Restore for RestoreService {
                     Err(cause) => _ = answer.unreachable.insert(named.name.clone(), cause),
                 }
             }
+            answer.origins.extend(found.into_iter().map(|(lineage, origin)| (lineage.0, origin)));
         }
         // A destination that does not answer may have it from an earlier cluster.
         if answer.head.is_none() && answer.objects.is_empty() && answer.unreachable.is_empty() {

@@ -24,7 +24,7 @@ use super::repairer::{Kind, Repairer};
 use crate::restore::plan::{self, Goal, Plan};
 use crate::restore::{
     ChainFault, DestinationSource, FaultCause, Listing, RestoreSource, SearchScope, SourceError, SourceObject, When,
-    borrowed, competing_lineages, list_segments, prove_chain, reachable,
+    borrowed, competing_lineages, leads_nowhere, list_segments, prove_chain,
 };
 
 /// Earlier states to prove besides the newest one.
@@ -88,11 +88,8 @@ pub(super) async fn missing(context: &Context, database: &DatabaseName, number: 
     let names: Vec<ObjectName> = listed.iter().map(|(name, _)| *name).collect();
     let expected = expected(&view, &named.name);
     let by_cluster = lost_by_cluster(&names, expected.lineage, head(context, database));
-    let base = names.iter().any(|name| name.lineage == expected.lineage && name.base.is_some()) && {
-        let here = Arc::from(named.destination.url());
-        let objects: Vec<_> = listed.iter().map(|(name, size)| SourceObject::listed(&here, *name, *size)).collect();
-        reachable(&objects, &|_| true, expected.lineage).is_empty()
-    };
+    let base = names.iter().any(|name| name.lineage == expected.lineage && name.base.is_some())
+        && leads_nowhere(&listed, expected.lineage);
     Some(Lost { base, by_cluster, ..lost(&names, &expected) })
 }
 
