@@ -6,17 +6,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use seawall_host::local::{self, Entry};
+use seawall_host::local::{self, Entry, Identity};
 use seawall_host::watch::{self, OnChange, Watch};
 use seawall_host::{task, time};
 use seawall_proto::database_name::DatabaseName;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::search::Search;
 use crate::{DatabaseConfig, Databases};
 
 /// How often everything is searched again: notifications may be missed.
 const SEARCH_EVERY: Duration = Duration::from_secs(60);
+/// How often to check that the searched directories are still the same: nothing reports changes further above them.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How long to ignore a file that was just created or replaced: it may be about to be renamed.
 const DEBOUNCE: Duration = Duration::from_millis(100);
 /// The suffixes of the files that SQLite creates next to a database.
@@ -28,6 +30,16 @@ pub(crate) enum FileEvent {
     Found(DatabaseConfig),
     /// The file of this database is gone.
     Gone(DatabaseName),
+    /// Everything was searched as this one asked, and what was found has been reported.
+    Searched(oneshot::Sender<()>),
+}
+
+/// What a finder is told.
+pub(crate) enum Ring {
+    /// Something has changed at this path.
+    Changed(PathBuf),
+    /// Search everything now; see [`FileEvent::Searched`].
+    Search(oneshot::Sender<()>),
 }
 
 /// Finds databases in directories.
@@ -40,8 +52,10 @@ pub(crate) struct Finder {
     /// Where files that cannot be shipped are listed.
     databases: Databases,
     directories: BTreeMap<PathBuf, Watch>,
-    rings: mpsc::UnboundedSender<PathBuf>,
-    rung: mpsc::UnboundedReceiver<PathBuf>,
+    /// Symbolic links that the log has mentioned.
+    links: BTreeSet<PathBuf>,
+    rings: mpsc::UnboundedSender<Ring>,
+    rung: mpsc::UnboundedReceiver<Ring>,
 }
 
 impl Finder {
@@ -56,7 +70,12 @@ impl Finder {
         let mut names: BTreeMap<DatabaseName, PathBuf> =
             found.iter().filter_map(|(path, name)| Some((name.clone()?, path.clone()))).collect();
         names.extend(listed.iter().map(|database| (database.name.clone(), database.path.clone())));
-        Self { searches, found, names, databases, directories: BTreeMap::new(), rings, rung }
+        Self { searches, found, names, databases, directories: BTreeMap::new(), links: BTreeSet::new(), rings, rung }
+    }
+
+    /// Reaches it while it runs.
+    pub(crate) fn bell(&self) -> mpsc::UnboundedSender<Ring> {
+        self.rings.clone()
     }
 
     /// Reports databases that appear and disappear, while it is polled.
@@ -65,27 +84,45 @@ impl Finder {
             let (rings, directory) = (self.rings.clone(), search.directory().to_owned());
             watch::on_change(
                 &[search.directory()],
-                &(Arc::new(move |_: &_| _ = rings.send(directory.clone())) as OnChange),
+                &(Arc::new(move |_: &_| _ = rings.send(Ring::Changed(directory.clone()))) as OnChange),
             )
         };
         // The directories themselves may appear, disappear and be replaced.
         let _watches: Vec<Watch> = self.searches.iter().map(on_change).collect();
+        let mut asking = Vec::new();
         loop {
+            let roots = self.roots().await;
             self.search_all(&mut tell).await;
+            asking.drain(..).for_each(|done| tell(FileEvent::Searched(done)));
             let again = time::Instant::now() + SEARCH_EVERY;
-            while let Ok(Some(path)) = time::timeout_at(again, self.rung.recv()).await {
-                time::sleep(DEBOUNCE).await;
-                let mut paths = BTreeSet::from([path]);
-                while let Ok(path) = self.rung.try_recv() {
-                    paths.insert(path);
+            while asking.is_empty() && time::Instant::now() < again {
+                let mut paths = BTreeSet::new();
+                let mut next = time::timeout_at(time::next_tick(CHECK_EVERY), self.rung.recv()).await.ok().flatten();
+                if matches!(next, Some(Ring::Changed(_))) {
+                    time::sleep(DEBOUNCE).await;
                 }
-                if self.searches.iter().any(|search| paths.contains(search.directory())) {
+                while let Some(ring) = next {
+                    match ring {
+                        Ring::Changed(path) => _ = paths.insert(path),
+                        Ring::Search(done) => asking.push(done),
+                    }
+                    next = self.rung.try_recv().ok();
+                }
+                let has_rung = self.searches.iter().any(|search| paths.contains(search.directory()));
+                if has_rung || self.roots().await != roots {
                     // It is another directory, or changes were missed.
                     break;
                 }
                 self.look(paths.into_iter().collect(), &mut tell).await;
             }
         }
+    }
+
+    /// Which directories are at the paths of the searches.
+    async fn roots(&self) -> Vec<Option<Identity>> {
+        let paths: Vec<PathBuf> = self.searches.iter().map(|search| search.directory().to_owned()).collect();
+        let identity = |path: &PathBuf| Some(local::stat(path).ok()??.identity);
+        task::blocking(move || paths.iter().map(identity).collect()).await.unwrap_or_default()
     }
 
     async fn search_all(&mut self, tell: &mut (impl FnMut(FileEvent) + Send)) {
@@ -105,12 +142,14 @@ impl Finder {
             looked.sort_by_key(|(entry, _)| !matches!(entry, Ok(Entry::Nothing)));
             let mut directories = Vec::new();
             for (entry, path) in looked {
+                if !matches!(entry, Ok(Entry::Other)) {
+                    self.links.remove(&path);
+                }
                 match entry {
                     Ok(Entry::Directory) => directories.push(path),
                     Ok(Entry::File) => self.is_there(path, tell),
                     Ok(Entry::Nothing) => self.is_gone(&path, tell),
-                    // A symbolic link may lead anywhere, and users who may write here may not be allowed to read there.
-                    Ok(Entry::Other) => {}
+                    Ok(Entry::Other) => self.is_link(path, tell),
                     Err(error) => tracing::warn!(path = %path.display(), %error, "cannot look for databases"),
                 }
             }
@@ -153,9 +192,9 @@ impl Finder {
         let root = root.map_or_else(|| directory.to_owned(), |search| search.directory().to_owned());
         let on_change: OnChange = Arc::new(move |name| {
             if name.is_empty() {
-                let _ = rings.send(root.clone());
+                let _ = rings.send(Ring::Changed(root.clone()));
             } else if is_main(name) {
-                let _ = rings.send(below.join(name));
+                let _ = rings.send(Ring::Changed(below.join(name)));
             }
         });
         self.directories.insert(directory.to_owned(), watch::on_name_change(directory, &on_change));
@@ -179,6 +218,23 @@ impl Finder {
             Err(error) => format!("{error}. Rename the file, or list it individually with a `name`"),
         };
         self.refuse(path, problem, false);
+    }
+
+    /// A symbolic link may lead anywhere, and users who may write here may not be allowed to read there. Only those
+    /// that the configuration names are followed.
+    fn is_link(&mut self, path: PathBuf, tell: &mut impl FnMut(FileEvent)) {
+        let is_root = self.searches.iter().any(|search| search.directory() == path);
+        if is_root || self.found.get(&path) == Some(&None) || self.links.contains(&path) {
+            return;
+        }
+        self.is_gone(&path, tell);
+        if self.searches.iter().any(|search| search.database(&path).is_some() || search.goes_into(&path)) {
+            tracing::warn!(
+                path = %path.display(),
+                "not following a symbolic link: if it leads to databases that are not found otherwise, list it by itself"
+            );
+            self.links.insert(path);
+        }
     }
 
     /// The file at `path` is not shipped. This is logged once.

@@ -9,11 +9,11 @@ use seawall_host::task::{self, OwnedTask};
 use seawall_host::watch::{self, OnChange, Watch};
 use seawall_host::{process, time};
 use seawall_proto::database_name::DatabaseName;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::capture::SuspendedCapture;
 use crate::databases::Databases;
-use crate::finder::{FileEvent, Finder};
+use crate::finder::{FileEvent, Finder, Ring};
 use crate::observe::{observe, show_at_rest};
 use crate::search::{Search, covers};
 use crate::ship::{Cluster, Driver, DriverConfig, Shared, with_wal};
@@ -47,12 +47,14 @@ pub(crate) struct Fleet {
     swept: Option<DatabaseName>,
     /// Grows with each task that is started.
     started: u64,
-    _finder: Option<OwnedTask>,
+    /// The finder, and what reaches it.
+    finder: Option<(mpsc::UnboundedSender<Ring>, OwnedTask)>,
     /// Grows with each finder.
     finders: u64,
 }
 
 /// Changes which databases a running fleet ships.
+#[derive(Clone)]
 pub(crate) struct FleetHandle(mpsc::UnboundedSender<Call>);
 
 impl FleetHandle {
@@ -60,6 +62,14 @@ impl FleetHandle {
     pub(crate) fn follow(&self, listed: Vec<DatabaseConfig>, searches: Vec<Search>) {
         // Nobody listens to an agent that ends.
         let _ = self.0.send(Call::Follow(listed, searches));
+    }
+
+    /// Completes once the fleet has the databases that its searches find now.
+    pub(crate) async fn search(&self) {
+        let (done, searched) = oneshot::channel();
+        let _ = self.0.send(Call::Search(done));
+        // Without a finder, the sender is dropped.
+        let _ = searched.await;
     }
 }
 
@@ -73,6 +83,8 @@ enum Call {
     FileEvent(u64, FileEvent),
     /// The configuration has changed.
     Follow(Vec<DatabaseConfig>, Vec<Search>),
+    /// See [`FleetHandle::search`].
+    Search(oneshot::Sender<()>),
 }
 
 enum Member {
@@ -101,7 +113,7 @@ impl Fleet {
             called,
             swept: None,
             started: 0,
-            _finder: None,
+            finder: None,
             finders: 0,
         }
     }
@@ -113,7 +125,7 @@ impl Fleet {
 
     /// Ships the `listed` databases and those that `searches` find, and no others.
     pub(crate) fn follow(&mut self, listed: Vec<DatabaseConfig>, searches: Vec<Search>) {
-        self._finder = None;
+        self.finder = None;
         self.databases.forget_all_refused();
         for database in self.databases.all() {
             if !covers(&listed, &searches, &database.name, &database.path) {
@@ -128,12 +140,9 @@ impl Fleet {
         }
         self.finders += 1;
         let (number, calls) = (self.finders, self.calls.clone());
-        self._finder = finder.map(|finder| {
-            task::spawn_owned(finder.run(move |news| {
-                // Nobody listens to an agent that ends.
-                let _ = calls.send(Call::FileEvent(number, news));
-            }))
-        });
+        // Nobody listens to an agent that ends.
+        let tell = move |news| _ = calls.send(Call::FileEvent(number, news));
+        self.finder = finder.map(|finder| (finder.bell(), task::spawn_owned(finder.run(tell))));
     }
 
     /// Starts to ship a database.
@@ -181,6 +190,8 @@ impl Fleet {
             }
             Call::Wake(name) => self.wake(&name),
             Call::Follow(listed, searches) => self.follow(listed, searches),
+            Call::Search(done) => _ = self.finder.as_ref().map(|(bell, _)| bell.send(Ring::Search(done))),
+            Call::FileEvent(_, FileEvent::Searched(done)) => _ = done.send(()),
             Call::FileEvent(number, _) if number != self.finders => {}
             Call::FileEvent(_, FileEvent::Found(config)) => {
                 if !self.members.contains_key(&config.name) {

@@ -174,7 +174,7 @@ impl Agent {
         let logging = task::spawn_owned(log_problems(databases.clone(), is_among_machines));
         let tasks = vec![keeping_time, attending, logging, task::spawn_owned(fleet.run())];
         let server = match config.socket {
-            Some(path) => Some(service::serve(path, databases.clone(), config.placement).await?),
+            Some(path) => Some(service::serve(path, databases.clone(), handle.clone(), config.placement).await?),
             None => None,
         };
         Ok(Self { id: agent_id, databases, fleet: handle, tasks, server })
@@ -214,10 +214,12 @@ impl Agent {
     }
 
     async fn end(self, limit: Duration) -> bool {
+        // The application may have created one right before it ended.
+        let has_searched = time::timeout(limit, self.fleet.search()).await.is_ok();
         let databases = self.databases.all();
         let drained = databases.iter().map(|database| time::timeout(limit, database.finish()));
         let drained = join_all(drained).await;
-        let complete = drained.iter().all(is_over);
+        let complete = has_searched && drained.iter().all(is_over);
         drop(self.server);
         drop(self.tasks);
         for database in &databases {

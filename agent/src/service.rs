@@ -11,6 +11,7 @@ use seawall_proto::v1::{SyncRequest, SyncResponse};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
+use crate::fleet::FleetHandle;
 use crate::{Databases, Placement, SyncError};
 
 /// How long a sync may take if the caller does not say.
@@ -21,12 +22,18 @@ const NAMES_SHOWN: usize = 10;
 
 struct Service {
     databases: Databases,
+    fleet: FleetHandle,
     placement: Placement,
 }
 
 /// Answers at `path` until the server is dropped.
-pub(crate) async fn serve(path: PathBuf, databases: Databases, placement: Placement) -> io::Result<Server> {
-    let routes = Routes::new(AgentServer::new(Service { databases, placement }));
+pub(crate) async fn serve(
+    path: PathBuf,
+    databases: Databases,
+    fleet: FleetHandle,
+    placement: Placement,
+) -> io::Result<Server> {
+    let routes = Routes::new(AgentServer::new(Service { databases, fleet, placement }));
     net::serve(Address::Unix(path), routes, ServeOptions::default()).await
 }
 
@@ -34,18 +41,24 @@ pub(crate) async fn serve(path: PathBuf, databases: Databases, placement: Placem
 impl agent_server::Agent for Service {
     async fn sync(&self, request: Request<SyncRequest>) -> Result<Response<SyncResponse>, Status> {
         let request = request.into_inner();
-        let name = request.database.parse().ok();
-        let database = name.and_then(|name| self.databases.get(&name)).ok_or_else(|| {
-            let all = self.databases.all();
-            let mut names: Vec<&str> = all.iter().take(NAMES_SHOWN).map(|database| database.name().as_str()).collect();
-            names.extend((all.len() > NAMES_SHOWN).then_some("…"));
-            Status::not_found(format!("this agent does not ship `{}`, only: {}", request.database, names.join(", ")))
-        })?;
         let timeout = match request.timeout_ms {
             0 => DEFAULT_TIMEOUT,
             milliseconds => Duration::from_millis(u64::from(milliseconds)),
         };
         let deadline = time::Instant::now() + timeout;
+        let known = || request.database.parse().ok().and_then(|name| self.databases.get(&name));
+        if known().is_none() {
+            // Its file may have been created a moment ago.
+            let _ = time::timeout_at(deadline, self.fleet.search()).await;
+        }
+        let database = known().ok_or_else(|| {
+            let all = self.databases.all();
+            let mut names: Vec<&str> = all.iter().take(NAMES_SHOWN).map(|database| database.name().as_str()).collect();
+            names.extend((all.len() > NAMES_SHOWN).then_some("…"));
+            let others =
+                if names.is_empty() { "nor any other".to_owned() } else { format!("only: {}", names.join(", ")) };
+            Status::not_found(format!("this agent does not ship `{}`, {others}", request.database))
+        })?;
         let receipt = match time::timeout_at(deadline, database.sync()).await {
             Ok(Ok(receipt)) => {
                 let left = deadline - time::Instant::now();
