@@ -86,11 +86,15 @@ impl Search {
         name.as_str().starts_with(before) && name.as_str().ends_with(after.rsplit('}').next().unwrap_or(after))
     }
 
-    /// The file of a database with this name, if the name tells.
-    pub fn path_of(&self, name: &DatabaseName) -> Option<PathBuf> {
+    /// The file of a database with this name, if the name tells, or else the `former` path of that file.
+    pub fn path_of(&self, name: &DatabaseName, former: Option<&Path>) -> Option<PathBuf> {
+        let former_extension = || {
+            let file = former?.file_name()?.to_str()?;
+            Some(file.rfind('.').filter(|dot| *dot > 0).map_or("", |dot| &file[dot..]))
+        };
         let ((before, after), extension) = match self.name.split_once(PATH) {
             Some(around) => (around, ""),
-            None => (self.name.split_once(STEM)?, self.extension()?),
+            None => (self.name.split_once(STEM)?, self.extension().or_else(former_extension)?),
         };
         let below = name.as_str().strip_prefix(before)?.strip_suffix(after)?;
         let path = self.directory.join(format!("{below}{extension}"));
@@ -217,7 +221,7 @@ mod tests {
     fn a_name_may_say_which_file_it_was() {
         let within = |pattern: &str, name: &str, template: &str| {
             let search = Search::new("/srv".into(), pattern, template.to_owned()).unwrap();
-            search.path_of(&name.parse().unwrap())
+            search.path_of(&name.parse().unwrap(), None)
         };
         let path = |name, template| within("**/*.db", name, template);
         assert_eq!(path("tenants/eu/acme.db", "tenants/{path}"), Some("/srv/eu/acme.db".into()));

@@ -1,11 +1,12 @@
 //! Restores databases that are missing before the application starts: its disk may be new.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures::future::join_all;
+use seawall_agent::Search;
 use seawall_host::disk::{File, OpenMode};
 use seawall_host::time::Instant;
 use seawall_host::{disk, local, process, task, time};
@@ -20,6 +21,7 @@ use tokio::sync::OnceCell;
 
 use super::client_args::Client;
 use super::error::CommandError;
+use super::former_file::paths_of;
 use super::overlooked::{has_file_name, overlooked_backups};
 use super::progress::TerminalProgress;
 use super::restore_sources::{BackupLocation, destinations, source_of};
@@ -38,7 +40,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const HEADER_BYTES: usize = 108;
 
 /// Restores every missing database that has a backup, to its newest state. On a single machine, a deleted database that
-/// only a pattern would find stays deleted.
+/// only a pattern would find stays deleted, unless its whole directory is gone.
 pub(super) async fn restore_missing(config: &RunConfig, node: &Node) -> Result<(), CommandError> {
     let nodes = config.agent.cluster.clone();
     let client = Client::open(&config.agent.client).await?;
@@ -52,11 +54,30 @@ pub(super) async fn restore_missing(config: &RunConfig, node: &Node) -> Result<(
     let is_current = async || *caught_up.get_or_init(|| node.replica().catch_up(CATCH_UP_TIMEOUT)).await;
     if !config.agent.searches.is_empty() {
         let is_known = !has_others || is_current().await;
-        let names = match known_databases(node.replica(), has_others).filter(|_| is_known) {
-            Some(names) => names,
-            None => ask(&locations, "databases", &mut patience, async |location| location.databases().await).await?,
+        let known = Some(node.replica().databases()).filter(|names| is_known && !names.is_empty());
+        // A single machine knows only databases that were on this disk. With others, a missing one may have been
+        // created on another machine.
+        let were_here = known.is_some() && !has_others;
+        let names: BTreeSet<DatabaseName> = match known {
+            Some(names) => names.into_iter().filter(|name| is_kept(node.replica(), name)).collect(),
+            None => {
+                let listed = ask(&locations, "databases", &mut patience, async |location| location.databases().await);
+                listed.await?.into_iter().collect()
+            }
         };
-        wanted.extend(names.iter().filter_map(|name| found_at(config, name)));
+        // The disk with a missing directory may be lost. Elsewhere, a missing file was deleted.
+        let mut lost = Vec::new();
+        for search in &config.agent.searches {
+            if !were_here || !disk::exists(search.directory()).await.map_err(|error| failure(&error))? {
+                lost.push(search.directory());
+            }
+        }
+        let is_listed = |name: &DatabaseName| config.agent.databases.iter().any(|listed| listed.name == *name);
+        for name in names.into_iter().filter(|name| !lost.is_empty() && !is_listed(name)) {
+            let path = found_at(&config.agent.searches, &name, node.replica(), &locations, &mut patience).await?;
+            let path = path.filter(|path| lost.iter().any(|directory| path.starts_with(directory)));
+            wanted.extend(path.map(|path| DatabaseConfig { path, name }));
+        }
     }
     patience = patience.min(RESPONSE_TIMEOUT);
     let successor = node.successor();
@@ -81,18 +102,6 @@ pub(super) async fn restore_missing(config: &RunConfig, node: &Node) -> Result<(
         }
     }
     Ok(())
-}
-
-/// The databases that patterns should find on this machine; `None` if its node knows none, because the disk is new.
-fn known_databases(replica: &Replica, has_others: bool) -> Option<Vec<DatabaseName>> {
-    let mut names = replica.databases();
-    if names.is_empty() {
-        return None;
-    }
-    // A single machine knows only databases that were on this disk: a missing one was deleted. With others, it may have
-    // been created on another machine.
-    names.retain(|name| has_others && is_kept(replica, name));
-    Some(names)
 }
 
 /// Whether the cluster has the database, and is not about to remove it.
@@ -139,13 +148,7 @@ async fn restore_one(
     name: &DatabaseName,
     successor: &Successor,
 ) -> Result<bool, CommandError> {
-    let lineages = async |location: &BackupLocation| {
-        let listing = location.source(name).list(SearchScope::Narrow).await.map_err(|error| error.to_string())?;
-        let origin = |lineage: Lineage| (lineage, listing.origins.get(&lineage).cloned().unwrap_or_default());
-        Ok(listing.lineages().into_iter().map(origin).collect::<Vec<_>>())
-    };
-    let origins: BTreeMap<Lineage, Origin> =
-        ask(locations, name.as_str(), patience, lineages).await?.into_iter().collect();
+    let origins = origins_of(locations, name, patience).await?;
     if origins.is_empty() {
         return Ok(false);
     }
@@ -275,10 +278,48 @@ async fn missing_above(url: &str) -> Option<String> {
     }
 }
 
-/// The path that a database which was found in a directory would have.
-fn found_at(config: &RunConfig, name: &DatabaseName) -> Option<DatabaseConfig> {
-    let path = config.agent.searches.iter().find_map(|search| search.path_of(name))?;
-    Some(DatabaseConfig { path, name: name.clone() })
+/// The path of a database that one of `searches` found; `None` if none of them would find it.
+async fn found_at(
+    searches: &[Search],
+    name: &DatabaseName,
+    replica: &Replica,
+    locations: &[BackupLocation],
+    patience: &mut Duration,
+) -> Result<Option<PathBuf>, CommandError> {
+    if searches.iter().filter(|search| search.may_find(name)).count() <= 1
+        && let Some(path) = paths_of(searches, name, None).pop()
+    {
+        return Ok(Some(path));
+    }
+    let label = match replica.database(name) {
+        Some(view) => Some(view.agent_label),
+        None if searches.iter().any(|search| search.may_find(name)) => {
+            origins_of(locations, name, patience).await?.pop_last().map(|(_, origin)| origin.agent_label)
+        }
+        None => None,
+    };
+    let paths = paths_of(searches, name, label.as_deref());
+    if let [first, second, ..] = &paths[..] {
+        let (first, second) = (first.display(), second.display());
+        tracing::warn!(
+            "`{name}` may belong at {first} or at {second}: taking the first. Give each pattern its own `name`"
+        );
+    }
+    Ok(paths.into_iter().next())
+}
+
+/// The lineages that `locations` have of a database, and where they come from.
+async fn origins_of(
+    locations: &[BackupLocation],
+    name: &DatabaseName,
+    patience: &mut Duration,
+) -> Result<BTreeMap<Lineage, Origin>, CommandError> {
+    let lineages = async |location: &BackupLocation| {
+        let listing = location.source(name).list(SearchScope::Narrow).await.map_err(|error| error.to_string())?;
+        let origin = |lineage: Lineage| (lineage, listing.origins.get(&lineage).cloned().unwrap_or_default());
+        Ok(listing.lineages().into_iter().map(origin).collect::<Vec<_>>())
+    };
+    Ok(ask(locations, name.as_str(), patience, lineages).await?.into_iter().collect())
 }
 
 fn failure(error: &dyn std::fmt::Display) -> CommandError {

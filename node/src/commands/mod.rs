@@ -18,6 +18,7 @@ mod databases;
 mod demo;
 mod destination_args;
 mod error;
+mod former_file;
 mod health;
 mod history;
 mod holdings_view;

@@ -40,6 +40,7 @@ mod log_crash;
 mod log_file;
 mod machines;
 mod one_machine;
+mod patterns;
 mod quotas;
 mod reload;
 mod restore_follow;

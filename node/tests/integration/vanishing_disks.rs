@@ -6,15 +6,10 @@ use std::time::Duration;
 
 use crate::one_machine::run;
 use crate::support::application::{self, Contents};
-use crate::support::{stdout, wait_for};
+use crate::support::{seawall_in, stdout, wait_for};
 
 const SEED: u64 = 23;
 const TIMEOUT: Duration = Duration::from_secs(90);
-
-fn seawall_in(directory: &Path, arguments: &[&str]) -> Output {
-    std::fs::create_dir_all(directory).unwrap();
-    Command::new(env!("CARGO_BIN_EXE_seawall")).args(arguments).current_dir(directory).output().unwrap()
-}
 
 /// Why the application, which would create a file called `started`, was not started.
 fn refusal(directory: &Path, output: Output) -> String {

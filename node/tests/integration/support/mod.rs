@@ -103,6 +103,12 @@ pub fn seawall<I: AsRef<std::ffi::OsStr>>(arguments: impl IntoIterator<Item = I>
         .unwrap()
 }
 
+/// Runs the program in `directory`, which is created if necessary, until it ends.
+pub fn seawall_in(directory: &Path, arguments: &[&str]) -> Output {
+    std::fs::create_dir_all(directory).unwrap();
+    Command::new(env!("CARGO_BIN_EXE_seawall")).args(arguments).current_dir(directory).output().unwrap()
+}
+
 /// The standard output of a command that must succeed. `status` may also report that something needs attention.
 pub fn stdout(output: &Output) -> String {
     let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
