@@ -5,6 +5,7 @@ mod agent_health;
 mod agent_view;
 mod alert_args;
 mod alerts;
+mod ask;
 mod beside;
 #[cfg(feature = "tls")]
 mod cert;

@@ -1,0 +1,117 @@
+//! Asks the cluster and the destinations what they have, before an application starts.
+
+use std::path::Path;
+use std::time::Duration;
+
+use futures::future::join_all;
+use seawall_host::time::Instant;
+use seawall_host::{disk, time};
+
+use super::error::CommandError;
+use super::restore_sources::BackupLocation;
+
+/// How long to wait for all places to say whether they have a database.
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Asks all places, again and again while one of them does not answer: that does not mean that it has nothing, and if
+/// the application started with an empty database, its backup would continue from that. When `patience` is over, it is
+/// enough that one place has something. Nothing is left of it then: later calls do not wait for the same place again.
+///
+/// A directory that has nothing may not be mounted. If another place has something, the directory was used, too. If
+/// none has, this may be the first start, which creates the directory, but not the one above it.
+pub(super) async fn ask<T>(
+    locations: &[BackupLocation],
+    what: &str,
+    patience: &mut Duration,
+    question: impl AsyncFn(&BackupLocation) -> Result<Vec<T>, String>,
+) -> Result<Vec<T>, CommandError> {
+    let begun = Instant::now();
+    let mut has_warned = false;
+    loop {
+        let (mut found, mut silent, mut empty) = (Vec::new(), Vec::new(), Vec::new());
+        let answers = join_all(locations.iter().map(|location| question(location))).await;
+        for (location, answer) in locations.iter().zip(answers) {
+            match answer {
+                Ok(answer) if answer.is_empty() => empty.push(location),
+                Ok(answer) => found.extend(answer),
+                Err(cause) => silent.push(cause),
+            }
+        }
+        for location in empty {
+            let BackupLocation::Destination(destination) = location else { continue };
+            if found.is_empty() {
+                silent.extend(missing_above(destination.url()).await);
+            } else if destination.is_listing_free() {
+                destination.mark_used();
+                silent.extend(question(location).await.err());
+            }
+        }
+        if silent.is_empty() {
+            return Ok(found);
+        }
+        let silent = silent.join("; ");
+        if !found.is_empty() && begun.elapsed() >= *patience {
+            if !patience.is_zero() {
+                tracing::error!(
+                    cause = silent,
+                    "no longer waiting for a place that may have newer backups, or the only ones of some databases"
+                );
+            }
+            *patience = Duration::ZERO;
+            return Ok(found);
+        }
+        if found.is_empty() && begun.elapsed() >= RESPONSE_TIMEOUT {
+            return Err(CommandError::failure(format!(
+                "cannot tell whether there is a backup of {what}, so the application was not started: {silent}. If a \
+                 destination is gone for good, remove it from the configuration"
+            )));
+        }
+        if !has_warned {
+            tracing::warn!(
+                cause = silent,
+                "waiting for an answer from every destination that may have a backup of {what}"
+            );
+            has_warned = true;
+        }
+        time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Why the directory at `url` may be missing, although it was never used: the one above it does not exist.
+async fn missing_above(url: &str) -> Option<String> {
+    let above = Path::new(url.strip_prefix("file://")?).parent().filter(|above| !above.as_os_str().is_empty())?;
+    match disk::exists(above).await {
+        Ok(true) => None,
+        Ok(false) => Some(format!("{url}: {} does not exist: mount it, or create it", above.display())),
+        Err(error) => Some(format!("{url}: {error}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use seawall_host::net::ChannelOptions;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_place_that_does_not_answer_is_waited_for_only_once() {
+        seawall_host::real::install();
+        let location = |allow_stale| BackupLocation::Cluster {
+            nodes: Vec::new(),
+            options: ChannelOptions::default(),
+            allow_stale,
+        };
+        let locations = [location(false), location(true)];
+        let mut patience = Duration::from_nanos(1);
+        let all_answer = async |_: &BackupLocation| Ok::<_, String>(vec!["app"]);
+        assert_eq!(ask(&locations, "databases", &mut patience, all_answer).await.unwrap(), ["app", "app"]);
+        assert_eq!(patience, Duration::from_nanos(1));
+        let one_answers = async |location: &BackupLocation| match location {
+            BackupLocation::Cluster { allow_stale: true, .. } => Ok(vec!["app"]),
+            _ => Err("no answer".to_owned()),
+        };
+        assert_eq!(ask(&locations, "databases", &mut patience, one_answers).await.unwrap(), ["app"]);
+        assert_eq!(patience, Duration::ZERO);
+    }
+}
