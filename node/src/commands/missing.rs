@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use seawall_agent::Search;
+use seawall_destination::Identities;
 use seawall_host::disk::{File, OpenMode};
 use seawall_host::{disk, local, process, task};
 use seawall_proto::database_name::DatabaseName;
@@ -36,12 +37,16 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 const HEADER_BYTES: usize = 108;
 
 /// Restores every missing database that has a backup, to its newest state. On a single machine, a deleted database that
-/// only a pattern would find stays deleted, unless its whole directory is gone.
-pub(super) async fn restore_missing(config: &RunConfig, node: &Node) -> Result<(), CommandError> {
+/// only a pattern would find stays deleted, unless its whole directory is gone. `identities` decrypt backups.
+pub(super) async fn restore_missing(
+    config: &RunConfig,
+    node: &Node,
+    identities: Option<Identities>,
+) -> Result<(), CommandError> {
     let nodes = config.agent.cluster.clone();
     let client = Client::open(&config.agent.client).await?;
     let mut locations = vec![BackupLocation::Cluster { nodes, options: client.options(), allow_stale: false }];
-    locations.extend(destinations(&config.node.destinations, None).map_err(|error| failure(&error))?);
+    locations.extend(destinations(&config.node.destinations, identities).map_err(|error| failure(&error))?);
     let mut wanted = config.agent.databases.clone();
     let mut patience = LISTING_TIMEOUT;
     let has_others = config.machines.is_some();
@@ -286,7 +291,7 @@ mod tests {
         config.machines.as_ref().unwrap().join(&mut config.node, Some(&machines[0])).await.unwrap();
         let parts = NodeParts::new(&config.node, SledKv::opener()).unwrap();
         let node = Node::start(config.node.clone(), parts).await.unwrap();
-        let restored = time::timeout(CATCH_UP_TIMEOUT / 2, restore_missing(&config, &node)).await;
+        let restored = time::timeout(CATCH_UP_TIMEOUT / 2, restore_missing(&config, &node, None)).await;
         assert!(restored.is_ok_and(|restored| restored.is_ok()));
     }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use futures::future::{Either, select};
 use seawall_agent::Placement;
+use seawall_destination::Identities;
 use seawall_host::real::Application;
 use seawall_host::{disk, process};
 use seawall_server::node::{Node, NodeSizes};
@@ -18,6 +19,7 @@ use super::agent::RunningAgent;
 use super::alert_args::AlertArgs;
 use super::check::print_checked;
 use super::claim_args::ClaimArgs;
+use super::destination_args::read_identities;
 use super::error::CommandError;
 use super::launch::LaunchArgs;
 use super::missing::restore_missing;
@@ -51,6 +53,9 @@ pub(super) struct RunArgs {
     claim: ClaimArgs,
     #[command(flatten)]
     alerts: AlertArgs,
+    /// A file with the private key that decrypts the backups, to restore missing databases before the application starts.
+    #[arg(long, value_name = "FILE", requires = "command")]
+    identity: Option<PathBuf>,
     /// Check the configuration and exit.
     #[arg(long, conflicts_with_all = ["database", "take_over", "command"])]
     check: bool,
@@ -88,6 +93,7 @@ impl RunArgs {
         }
         let written = config?;
         self.claim.check(&written.agent)?;
+        let identities = read_identities(self.identity.as_deref()).await?;
         let mut config = written.clone();
         if let Some(machines) = &config.machines {
             join(machines, &mut config.node, self.machine.as_deref(), &file).await?;
@@ -100,7 +106,7 @@ impl RunArgs {
         // of a container unless it does.
         let hang_ups = process::hang_ups();
         let mut termination = pin!(process::termination());
-        let starting = pin!(start(&config, &file, &self.claim, !self.command.is_empty()));
+        let starting = pin!(start(&config, &file, &self.claim, !self.command.is_empty(), identities));
         let (node, agent) = match select(starting, termination.as_mut()).await {
             Either::Left((started, _)) => started?,
             Either::Right(((), _)) => return Ok(ExitCode::SUCCESS),
@@ -168,6 +174,7 @@ async fn start(
     file: &Path,
     claim: &ClaimArgs,
     has_application: bool,
+    identities: Option<Identities>,
 ) -> Result<(Node, RunningAgent), CommandError> {
     tell_ignored(config);
     if config.node.destinations.is_empty() {
@@ -185,7 +192,7 @@ async fn start(
     if has_application {
         // This machine's data may be newer than what is at the destinations.
         wait_for_leader(&node).await;
-        restore_missing(config, &node).await?;
+        restore_missing(config, &node, identities).await?;
     }
     // Nobody else can ship to a single machine: an agent that it still knows is the previous one, which has died.
     let take_over = is_alone || claim.take_over;
