@@ -9,19 +9,21 @@ use seawall_agent::Search;
 use seawall_destination::Identities;
 use seawall_host::disk::{File, OpenMode};
 use seawall_host::{disk, local, process, task};
+use seawall_proto::cluster_uuid;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::Lineage;
 use seawall_proto::v1::Origin;
 use seawall_replica::consensus::Replica;
 use seawall_server::fanout::{Inherited, Successor};
 use seawall_server::node::Node;
-use seawall_server::restore::{Outcome, RestoreError, RestoreOptions, SearchScope, restore};
+use seawall_server::restore::{Outcome, RestoreError, RestoreOptions, SearchScope, When, restore};
 use tokio::sync::OnceCell;
 
 use super::ask::{RESPONSE_TIMEOUT, ask};
 use super::client_args::Client;
 use super::error::CommandError;
 use super::former_file::paths_of;
+use super::outdated::lost_by_recovery;
 use super::overlooked::{has_file_name, overlooked_backups};
 use super::progress::TerminalProgress;
 use super::restore_sources::{BackupLocation, destinations, source_of};
@@ -59,13 +61,24 @@ pub(super) async fn restore_missing(
         // A single machine knows only databases that were on this disk. With others, a missing one may have been
         // created on another machine.
         let were_here = known.is_some() && !has_others;
-        let names: BTreeSet<DatabaseName> = match known {
+        let is_recovered = known.is_some() && has_others && cluster_uuid::is_recovered(&node.replica().cluster_uuid());
+        let mut names: BTreeSet<DatabaseName> = match known {
             Some(names) => names.into_iter().filter(|name| is_kept(node.replica(), name)).collect(),
             None => {
                 let listed = ask(&locations, "databases", &mut patience, async |location| location.databases().await);
                 listed.await?.into_iter().collect()
             }
         };
+        if is_recovered {
+            // The node that was left may not have known the newest ones.
+            let mut patience = CATCH_UP_TIMEOUT;
+            let listed =
+                ask(&locations, "databases", &mut patience, async |location| location.databases().await).await?;
+            let is_unknown = |name: &DatabaseName| {
+                node.replica().database(name).is_none() && node.replica().removed_lineages(name).is_empty()
+            };
+            names.extend(listed.into_iter().filter(is_unknown));
+        }
         // The disk with a missing directory may be lost. Elsewhere, a missing file was deleted.
         let mut lost = Vec::new();
         for search in &config.agent.searches {
@@ -86,10 +99,18 @@ pub(super) async fn restore_missing(
         let is_there = disk::exists(path).await.map_err(|error| failure(&error))?;
         // A file that can't be read is left alone.
         if !is_there || is_blank(path).await.unwrap_or(false) {
-            // A majority of the machines has the newest state. No destination can have a newer one.
+            // A majority of the machines has the newest state, unless one was lost.
             let is_shared = has_others && is_current().await && is_kept(node.replica(), name);
-            let locations = if is_shared { &locations[..1] } else { &locations[..] };
-            if !restore_one(locations, &mut patience, path, is_there, name, &successor).await? {
+            let mut options = RestoreOptions { force: is_there, ..RestoreOptions::new(followed(path).await) };
+            let locations = match lost_by_recovery(node.replica(), name, &locations, &mut patience).await? {
+                Some((location, lineage, txid)) => {
+                    (options.lineage, options.when) = (Some(lineage), When::Txid(txid));
+                    std::slice::from_ref(location)
+                }
+                None if is_shared => &locations[..1],
+                None => &locations[..],
+            };
+            if !restore_one(locations, &mut patience, path, options, name, &successor).await? {
                 let is_taken = |other: &DatabaseName| wanted.iter().any(|database| database.name == *other);
                 let look = async |location: &BackupLocation| overlooked_backups(location, (path, name), is_taken).await;
                 if let Some(found) = ask(locations, name.as_str(), &mut patience, look).await?.first() {
@@ -140,12 +161,12 @@ fn has_no_tables(header: &[u8], length: u64) -> bool {
     length == 0 || (page_size == Some(length) && number(103) == Some(0))
 }
 
-/// Returns whether there is a backup.
+/// Returns whether there is a backup. The file is written where a link at `path` leads to, which stays.
 async fn restore_one(
     locations: &[BackupLocation],
     patience: &mut Duration,
     path: &Path,
-    replaces_blank: bool,
+    mut options: RestoreOptions,
     name: &DatabaseName,
     successor: &Successor,
 ) -> Result<bool, CommandError> {
@@ -153,15 +174,12 @@ async fn restore_one(
     if origins.is_empty() {
         return Ok(false);
     }
-    // The file is written where a link leads to, which stays.
-    let output = followed(path).await;
-    if let Some(directory) = output.parent() {
+    if let Some(directory) = options.output.parent() {
         disk::create_directories(directory).await.map_err(|error| failure(&error))?;
     }
     let progress = TerminalProgress::logging();
     let holder = format!("{}:{}", process::host_name(), path.display());
     let source = Inherited { source: source_of(locations, name), successor, database: name, holder };
-    let mut options = RestoreOptions { force: replaces_blank, ..RestoreOptions::new(output) };
     let mut restored = restore(&source, &options, &progress).await;
     // Two machines wrote for a while, as when one container replaces another. There is nobody to ask.
     if let Err(RestoreError::Forked { newest, lineages, .. }) = &restored {

@@ -28,6 +28,7 @@ mod launch;
 mod logging;
 mod missing;
 mod node;
+mod outdated;
 mod overlooked;
 mod progress;
 mod quota_view;

@@ -24,6 +24,7 @@ use super::error::CommandError;
 use super::launch::LaunchArgs;
 use super::missing::restore_missing;
 use super::node;
+use super::outdated::refuse_replaced;
 use crate::config::{JoinError, Machines, NodeConfig, RunConfig, fixed, process_environment};
 use crate::live_settings::LiveSettings;
 use crate::reload::reload_during;
@@ -192,6 +193,9 @@ async fn start(
     if has_application {
         // This machine's data may be newer than what is at the destinations.
         wait_for_leader(&node).await;
+        if is_alone {
+            refuse_replaced(config, &node).await?;
+        }
         restore_missing(config, &node, identities).await?;
     }
     // Nobody else can ship to a single machine: an agent that it still knows is the previous one, which has died.

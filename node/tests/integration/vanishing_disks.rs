@@ -4,6 +4,8 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
+use seawall_host::real::free_port;
+
 use crate::one_machine::run;
 use crate::support::application::{self, Contents};
 use crate::support::{seawall_in, stdout, wait_for};
@@ -125,4 +127,70 @@ fn a_plain_sync_fails_once_another_machine_has_taken_over_at_any_destination() {
     });
     let refused = seawall_in(&old, &["sync", "app"]);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("took over"), "{refused:?}");
+}
+
+#[test]
+fn the_application_does_not_start_on_an_old_disk_once_another_has_committed() {
+    let directory = tempfile::tempdir().unwrap();
+    let machine = |name: &str| directory.path().join(name);
+    let start = |name: &str, command: &[&str]| {
+        seawall_in(&machine(name), &[&["run", "app.db", "file://../backups/app", "--"], command].concat())
+    };
+    std::fs::create_dir(machine("old")).unwrap();
+    application::create(&machine("old/app.db"));
+    application::write(&machine("old/app.db"), SEED, Some(5));
+    stdout(&start("old", &["true"]));
+    // A deploy that fails before its first commit changes nothing.
+    stdout(&start("failed", &["true"]));
+    stdout(&start("old", &["true"]));
+
+    stdout(&start("new", &["true"]));
+    application::write(&machine("new/app.db"), SEED, Some(2));
+    stdout(&start("new", &["true"]));
+    let log = refusal(&machine("old"), start("old", &["touch", "started"]));
+    assert!(log.contains("is out of date here"), "{log}");
+    std::fs::remove_dir_all(machine("old")).unwrap();
+    stdout(&start("old", &["true"]));
+    assert_eq!(application::read_commits(&machine("old/app.db")), 7);
+}
+
+#[test]
+fn what_a_recovered_machine_lacks_is_restored_from_the_destination() {
+    let directory = tempfile::tempdir().unwrap();
+    let addresses = [free_port(), free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
+    let machines = ["one", "two", "three"].map(|name| directory.path().join(name));
+    let yaml =
+        format!("databases: [ \"*.db\" ]\ndestinations: [ \"file://{}/backups\" ]\n", directory.path().display());
+    let [first, second, third] = [0, 1, 2].map(|number| {
+        std::fs::create_dir(&machines[number]).unwrap();
+        let yaml = format!("{yaml}machines: [ {} ]\n", addresses.join(", "));
+        std::fs::write(machines[number].join("seawall.yml"), yaml).unwrap();
+        run(&machines[number], &["--machine", &addresses[number]])
+    });
+    let commit = |name: &str, commits| {
+        application::write(&machines[0].join(name), SEED, Some(commits));
+        wait_for("a receipt", TIMEOUT, || {
+            seawall_in(&machines[0], &["sync", "--receipt", "all", name]).status.success()
+        });
+    };
+    application::create(&machines[0].join("app.db"));
+    commit("app.db", 5);
+    let alone = format!("seawall://{}/app.db", addresses[2]);
+    wait_for("the third machine has it", TIMEOUT, || {
+        seawall_in(directory.path(), &["restore", "--force", "-o", "copy", &alone]).status.success()
+    });
+    third.kill();
+    commit("app.db", 2);
+    application::create(&machines[0].join("new.db"));
+    commit("new.db", 3);
+    first.kill();
+    second.kill();
+
+    let own = ["--machine", addresses[2].as_str()];
+    stdout(&seawall_in(
+        &machines[2],
+        &[&["cluster", "recover", "--yes", "--config", "seawall.yml"], &own[..]].concat(),
+    ));
+    stdout(&seawall_in(&machines[2], &[&["run"], &own[..], &["--", "true"]].concat()));
+    assert_eq!(["app.db", "new.db"].map(|name| application::read_commits(&machines[2].join(name))), [7, 3]);
 }

@@ -11,10 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use prost::Message;
 use seawall_destination::{Destination, DestinationError, NamedDestination};
 use seawall_host::time::{self, UnixMillis};
+use seawall_proto::checksum::Checksum;
 use seawall_proto::cluster_uuid;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::{FENCES, fence_name, number_of_fence, origin_name};
@@ -22,6 +25,7 @@ use seawall_proto::position::Lineage;
 use seawall_proto::v1;
 
 use super::{CommittedLog, Destinations, FanoutOptions};
+use crate::restore::{DestinationSource, RestoreSource, SearchScope, When, last_object};
 
 /// Size limit of a fence, in bytes.
 const MAX_FENCE_BYTES: u64 = 4 << 10;
@@ -57,6 +61,34 @@ impl Successor {
         // The previous cluster has used them. Nobody would see a fence in a directory that is not mounted.
         destinations.iter().for_each(|named| named.destination.mark_used());
         Some(fence_off(&destinations, database, (&self.log.cluster_uuid(), self.place), holder).await)
+    }
+
+    /// Who has taken a database over from this cluster and written to it since, and at which URL. `None` if nobody has,
+    /// as far as the destinations answer.
+    pub async fn replaced_by(&self, database: &DatabaseName) -> Option<String> {
+        let (destinations, own) = (self.destinations.as_ref()?.list(), self.log.cluster_uuid());
+        let head = self.log.database(database)?.head;
+        let (own, lineage, checksum) = (&own, Lineage(head.lineage), Checksum(head.checksum));
+        let looks = destinations.iter().map(|named| async move {
+            let (_, fence) = newest(&*named.destination, database).await.ok()??;
+            if fence.cluster == *own || cluster_uuid::continues(own, &fence.cluster) {
+                return None;
+            }
+            let source = DestinationSource::new(Arc::clone(&named.destination), database.clone());
+            let listing = source.list(SearchScope::Narrow).await.ok()?;
+            let newest = last_object(&listing, listing.newest(When::Newest)?)?.name;
+            let is_other = newest.lineage != lineage && newest.checksum_after != checksum;
+            let is_replaced = is_other && listing.lineages().contains(&lineage);
+            let holder = if fence.holder.is_empty() { "another machine" } else { &fence.holder };
+            is_replaced.then(|| format!("{holder} has taken it over at {}", named.destination.url()))
+        });
+        let mut looks: FuturesUnordered<_> = looks.collect();
+        while let Some(found) = looks.next().await {
+            if found.is_some() {
+                return found;
+            }
+        }
+        None
     }
 }
 

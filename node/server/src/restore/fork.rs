@@ -48,6 +48,13 @@ pub(super) fn discarded_commits(listing: &Listing, when: When) -> Vec<String> {
     let Some((newest, others)) = lineages.split_last() else { return Vec::new() };
     let (line, ancestry) = (listing.line_of(*newest), listing.ancestry());
     let parent = listing.origins.get(newest).and_then(|origin| origin.parent).unwrap_or_default();
+    if parent.lineage != 0
+        && !listing.origins.contains_key(&Lineage(parent.lineage))
+        && !others.contains(&Lineage(parent.lineage))
+    {
+        // This source missed the lineage in between, which may have continued all of them.
+        return Vec::new();
+    }
     let is_news = |lineage: &&Lineage| {
         if lineage.0 == parent.lineage && parent.txid > 0 {
             return true;
@@ -83,7 +90,7 @@ fn has_all_of(listing: &Listing, next: Lineage, last: &SourceObject) -> bool {
 }
 
 /// The object that leads to the newest state of a lineage.
-pub(super) fn last_object(listing: &Listing, lineage: Lineage) -> Option<&SourceObject> {
+pub(crate) fn last_object(listing: &Listing, lineage: Lineage) -> Option<&SourceObject> {
     listing.objects.iter().filter(|object| object.name.lineage == lineage).max_by_key(|object| object.name.last)
 }
 

@@ -38,7 +38,7 @@ pub use destination_source::{DestinationSource, origin_of};
 pub(crate) use destination_source::{list_all, list_names, list_segments};
 pub use error::RestoreError;
 pub use follow::follow;
-pub(crate) use fork::competing_lineages;
+pub(crate) use fork::{competing_lineages, last_object};
 pub use history::{Gap, History, LevelTotal, LineageHistory, Run, TimedRun, history};
 pub use inventory::{NewestState, Stored, find_databases, newest_states};
 pub use multi_source::MultiSource;

@@ -97,7 +97,7 @@ impl Listing {
     }
 
     /// The newest lineage by `when`; if none had begun, the newest of all.
-    pub(super) fn newest(&self, when: When) -> Option<Lineage> {
+    pub(crate) fn newest(&self, when: When) -> Option<Lineage> {
         self.lineages_by(when).pop().or_else(|| self.lineages().pop())
     }
 

@@ -1,0 +1,69 @@
+//! Notices that destinations have a newer state than this machine, before an application starts with the old one.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures::{StreamExt, stream};
+use seawall_host::time;
+use seawall_proto::database_name::DatabaseName;
+use seawall_proto::position::{Lineage, Txid};
+use seawall_replica::consensus::Replica;
+use seawall_server::node::Node;
+use seawall_server::restore::SearchScope;
+
+use super::ask::ask;
+use super::error::CommandError;
+use super::restore_sources::BackupLocation;
+use crate::config::RunConfig;
+
+/// A destination that takes longer does not delay the application any more. The first upload finds its fence.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
+const LOOKS_AT_ONCE: usize = 16;
+
+/// Fails if another machine has continued a database of this single one, as when a deploy is rolled back to an old disk.
+pub(super) async fn refuse_replaced(config: &RunConfig, node: &Node) -> Result<(), CommandError> {
+    let successor = &node.successor();
+    let is_ours = |name: &DatabaseName| {
+        config.agent.databases.iter().any(|listed| listed.name == *name)
+            || config.agent.searches.iter().any(|search| search.may_find(name))
+    };
+    let looks = stream::iter(node.replica().databases().into_iter().filter(is_ours))
+        .map(|name| async move { successor.replaced_by(&name).await.map(|by| (name, by)) })
+        .buffer_unordered(LOOKS_AT_ONCE)
+        .filter_map(std::future::ready);
+    let Ok(Some((name, by))) = time::timeout(LOOK_TIMEOUT, pin!(looks).next()).await else { return Ok(()) };
+    Err(CommandError::failure(format!(
+        "the application was not started, because `{name}` is out of date here: {by}, and has committed since. To \
+         continue with the newest state, delete the database and {directory}. To keep this copy instead, stop the other \
+         machine, and delete only {directory}",
+        directory = config.node.data_dir.display()
+    )))
+}
+
+/// If the cluster was recovered from a node that lacked the last commits of a database, and nothing was shipped since:
+/// the last of these commits, and which of `locations` has it.
+pub(super) async fn lost_by_recovery<'a>(
+    replica: &Replica,
+    name: &DatabaseName,
+    locations: &'a [BackupLocation],
+    patience: &mut Duration,
+) -> Result<Option<(&'a BackupLocation, Lineage, Txid)>, CommandError> {
+    let Some(view) = replica.database(name) else { return Ok(None) };
+    // A recovery logs empty transactions, up to one beyond the last at any destination.
+    let (lineage, last) = (Lineage(view.head.lineage), Txid(view.head.txid.saturating_sub(1)));
+    let newest = replica.segments(name, lineage, last, 1).pop();
+    if !newest.is_some_and(|record| record.first <= last && record.checksum_before == record.checksum_after) {
+        return Ok(None);
+    }
+    // This cluster's own objects end where its segments end.
+    let has_it = async |location: &BackupLocation| {
+        if matches!(location, BackupLocation::Cluster { .. }) {
+            return Ok(vec![None]);
+        }
+        let listing = location.source(name).list(SearchScope::Narrow).await.map_err(|error| error.to_string())?;
+        let has_it = listing.objects.iter().any(|object| (object.name.lineage, object.name.last) == (lineage, last));
+        Ok(vec![has_it.then(|| location.url())])
+    };
+    let url = ask(locations, name.as_str(), patience, has_it).await?.into_iter().flatten().next();
+    Ok(locations.iter().find(|location| Some(location.url()) == url).map(|location| (location, lineage, last)))
+}
