@@ -8,6 +8,7 @@ use seawall_host::real::free_port;
 
 use crate::one_machine::run;
 use crate::support::application::{self, Contents};
+use crate::support::encryption::{IDENTITY, RECIPIENT};
 use crate::support::{seawall_in, stdout, wait_for};
 
 const SEED: u64 = 23;
@@ -193,4 +194,23 @@ fn what_a_recovered_machine_lacks_is_restored_from_the_destination() {
     ));
     stdout(&seawall_in(&machines[2], &[&["run"], &own[..], &["--", "true"]].concat()));
     assert_eq!(["app.db", "new.db"].map(|name| application::read_commits(&machines[2].join(name))), [7, 3]);
+}
+
+#[test]
+fn a_new_disk_is_filled_from_an_encrypted_destination() {
+    let directory = tempfile::tempdir().unwrap();
+    let (old, new) = (directory.path().join("old"), directory.path().join("new"));
+    let destination =
+        format!("{{ name: safe, url: \"file://../backups\", encrypt: {{ recipients: [ {RECIPIENT} ] }} }}");
+    for machine in [&old, &new] {
+        std::fs::create_dir(machine).unwrap();
+        let yaml = format!("databases: [ app.db ]\ndestinations: [ {destination} ]\n");
+        std::fs::write(machine.join("seawall.yml"), yaml).unwrap();
+    }
+    application::create(&old.join("app.db"));
+    application::write(&old.join("app.db"), SEED, Some(5));
+    stdout(&seawall_in(&old, &["run", "--", "true"]));
+    std::fs::write(new.join("key"), IDENTITY).unwrap();
+    stdout(&seawall_in(&new, &["run", "--identity", "key", "--", "true"]));
+    Contents::read(&new.join("app.db")).unwrap().assert_equals(&Contents::after(SEED, 5), "decrypted");
 }
