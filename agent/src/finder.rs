@@ -26,8 +26,8 @@ const BESIDE: [&str; 3] = ["-wal", "-shm", "-journal"];
 
 /// What happened to a file.
 pub(crate) enum FileEvent {
-    /// A database is there.
-    Found(DatabaseConfig),
+    /// A database is there, below this directory of a search.
+    Found(DatabaseConfig, Option<Arc<Path>>),
     /// The file of this database is gone.
     Gone(DatabaseName),
     /// Everything was searched as this one asked, and what was found has been reported.
@@ -210,8 +210,11 @@ impl Finder {
                 None => {
                     self.databases.forget_refused(&path);
                     self.names.insert(database.name.clone(), path.clone());
+                    // The directory of one search may be a link in that of another.
+                    let roots = self.searches.iter().map(Search::directory).filter(|root| path.starts_with(root));
+                    let root = roots.max().map(Arc::from);
                     self.found.insert(path, Some(database.name.clone()));
-                    return tell(FileEvent::Found(database));
+                    return tell(FileEvent::Found(database, root));
                 }
                 Some(other) => format!("`{}` is {} already", database.name, other.display()),
             },

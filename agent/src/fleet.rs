@@ -1,6 +1,7 @@
 //! All databases of an agent. Each database in use has a task; the others are only watched.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -135,7 +136,7 @@ impl Fleet {
         let finder = (!searches.is_empty()).then(|| Finder::new(searches, &listed, self.databases.clone()));
         for database in listed {
             if !self.members.contains_key(&database.name) {
-                self.add(database);
+                self.add(database, None);
             }
         }
         self.finders += 1;
@@ -145,8 +146,8 @@ impl Fleet {
         self.finder = finder.map(|finder| (finder.bell(), task::spawn_owned(finder.run(tell))));
     }
 
-    /// Starts to ship a database.
-    fn add(&mut self, config: DatabaseConfig) {
+    /// Starts to ship a database, which is listed, or was found below `root`.
+    fn add(&mut self, config: DatabaseConfig, root: Option<Arc<Path>>) {
         let DatabaseConfig { path, name, take_over, new_lineage } = config;
         let shared = Arc::new(Shared::default());
         let Common { agent_id, cluster, sizes, known_defects } = &self.common;
@@ -158,7 +159,7 @@ impl Fleet {
             cluster: cluster.another(),
         });
         let (agent_id, sizes, known_defects) = (*agent_id, sizes.clone(), Arc::clone(known_defects));
-        let driver = DriverConfig { path, name, take_over, new_lineage, agent_id, label, sizes, known_defects };
+        let driver = DriverConfig { path, root, name, take_over, new_lineage, agent_id, label, sizes, known_defects };
         self.start(Box::new(Driver::new(driver, cluster.another(), shared)));
     }
 
@@ -193,10 +194,10 @@ impl Fleet {
             Call::Search(done) => _ = self.finder.as_ref().map(|(bell, _)| bell.send(Ring::Search(done))),
             Call::FileEvent(_, FileEvent::Searched(done)) => _ = done.send(()),
             Call::FileEvent(number, _) if number != self.finders => {}
-            Call::FileEvent(_, FileEvent::Found(config)) => {
+            Call::FileEvent(_, FileEvent::Found(config, root)) => {
                 if !self.members.contains_key(&config.name) {
                     tracing::info!(database = %config.name, path = %config.path.display(), "database found");
-                    self.add(config);
+                    self.add(config, root);
                 }
             }
             Call::FileEvent(_, FileEvent::Gone(name)) => self.retire(&name, "the database file is gone"),

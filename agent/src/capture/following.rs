@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use seawall_host::local::{self, Identity, Stat};
+use seawall_host::local::{Identity, Stat};
 use seawall_host::probe::sometimes;
 use seawall_host::time::{self, Instant, UnixMillis};
 use seawall_proto::checksum::Checksum;
@@ -19,7 +19,7 @@ use super::database::{DatabaseFile, check_memory};
 use super::error::{CaptureError, Discontinuity, OpenError};
 use super::file_stamp::FileStamp;
 use super::open_wal::{Committed, Guard, Obstacle, OpenWal};
-use super::paths::Paths;
+use super::paths::{Paths, resolve};
 use super::sink::Sink;
 use crate::cluster_clock::ClusterClock;
 use crate::wal::Snapshot;
@@ -49,6 +49,8 @@ pub enum Progress {
 pub struct Capture {
     /// The path as given, perhaps a symbolic link.
     pub(super) path: PathBuf,
+    /// The directory below which `path` must have no symbolic link, if there is one.
+    pub(super) root: Option<Arc<Path>>,
     pub(super) paths: Paths,
     pub(super) database: DatabaseFile,
     identity: Identity,
@@ -84,15 +86,22 @@ impl Capture {
     /// # Errors
     /// [`OpenError`].
     pub fn open(path: &Path, clock: Arc<ClusterClock>) -> Result<Self, OpenError> {
-        let resolved = local::resolve(path).map_err(|cause| match cause.kind() {
-            std::io::ErrorKind::NotFound => OpenError::Missing { path: path.to_owned() },
-            _ => OpenError::io(path, cause),
-        })?;
+        Self::open_below(None, path, clock)
+    }
+
+    /// As [`Capture::open`], but follows no symbolic link below `root`, now or when the file is replaced.
+    pub(crate) fn open_below(
+        root: Option<Arc<Path>>,
+        path: &Path,
+        clock: Arc<ClusterClock>,
+    ) -> Result<Self, OpenError> {
+        let resolved = resolve(root.as_deref(), path)?;
         let database = DatabaseFile::open(&resolved)?;
         let identity = database.stat().map_err(|cause| OpenError::io(path, cause))?.identity;
         let page_size = database.page_size();
         Ok(Self {
             path: path.to_owned(),
+            root,
             paths: Paths::new(&resolved),
             database,
             identity,
@@ -152,7 +161,7 @@ impl Capture {
     /// [`CaptureError`]; with `Busy` it can be repeated. [`Discontinuity::PageSize`] if the database has another one
     /// now.
     pub fn reattach(&mut self) -> Result<(), CaptureError> {
-        let mut now = Self::open(&self.path, Arc::clone(&self.clock))?;
+        let mut now = Self::open_below(self.root.clone(), &self.path, Arc::clone(&self.clock))?;
         let (expected, found) = (self.page_size(), now.page_size());
         if expected != found {
             return Err(Discontinuity::PageSize { expected, found }.into());

@@ -2,6 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use seawall_host::local;
+
+use super::error::OpenError;
+
 /// The paths of a database's three files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Paths {
@@ -20,4 +24,16 @@ impl Paths {
         };
         Self { database: path.to_owned(), wal: with("-wal"), index: with("-shm") }
     }
+}
+
+/// The file that `path` leads to. Below `root`, symbolic links are left as they are, so that opening the file fails.
+pub(super) fn resolve(root: Option<&Path>, path: &Path) -> Result<PathBuf, OpenError> {
+    let resolved = match root.and_then(|root| Some((root, path.strip_prefix(root).ok()?))) {
+        Some((root, below)) => local::resolve(path).and_then(|_| Ok(local::resolve(root)?.join(below))),
+        None => local::resolve(path),
+    };
+    resolved.map_err(|cause| match cause.kind() {
+        std::io::ErrorKind::NotFound => OpenError::Missing { path: path.to_owned() },
+        _ => OpenError::io(path, cause),
+    })
 }

@@ -1,6 +1,6 @@
 //! A database that nobody has open: what is kept of it needs no descriptor, and is enough to continue.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use seawall_host::local;
@@ -17,6 +17,7 @@ use crate::cluster_clock::ClusterClock;
 #[derive(Debug)]
 pub struct SuspendedCapture {
     path: PathBuf,
+    root: Option<Arc<Path>>,
     stamp: FileStamp,
     vector: PageVector,
     last_commit_time: UnixMillis,
@@ -27,8 +28,8 @@ impl Capture {
     pub fn suspend(&self) -> Option<SuspendedCapture> {
         let is_over = self.open_wal.is_none() && !self.is_advancing();
         let stamp = self.stamp.filter(|stamp| is_over && !stamp.is_fresh)?;
-        let (path, vector) = (self.path.clone(), self.vector.clone());
-        Some(SuspendedCapture { path, stamp, vector, last_commit_time: self.last_commit_time })
+        let (path, root, vector) = (self.path.clone(), self.root.clone(), self.vector.clone());
+        Some(SuspendedCapture { path, root, stamp, vector, last_commit_time: self.last_commit_time })
     }
 
     /// Continues with a database that has rested. The next look finds out what happened to it meanwhile.
@@ -36,7 +37,7 @@ impl Capture {
     /// # Errors
     /// [`CaptureError`]; [`Discontinuity::PageSize`] if the database has another one now.
     pub fn wake(suspended: &SuspendedCapture, clock: Arc<ClusterClock>) -> Result<Self, CaptureError> {
-        let mut capture = Self::open(&suspended.path, clock)?;
+        let mut capture = Self::open_below(suspended.root.clone(), &suspended.path, clock)?;
         let (expected, found) = (suspended.vector.page_size(), capture.page_size());
         if expected != found {
             return Err(Discontinuity::PageSize { expected, found }.into());

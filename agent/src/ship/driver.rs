@@ -49,6 +49,8 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The configuration of a driver.
 pub(crate) struct DriverConfig {
     pub(crate) path: PathBuf,
+    /// The directory in which it was found, unless it is listed.
+    pub(crate) root: Option<Arc<Path>>,
     pub(crate) name: DatabaseName,
     pub(crate) take_over: bool,
     pub(crate) new_lineage: bool,
@@ -322,9 +324,10 @@ impl Driver {
     /// Opens the database, unless an application uses it in a way that cannot be followed, and finds out which file it
     /// is.
     async fn open(&self) -> Result<(Capture, IdentifiedFile), End> {
-        let (path, clock) = (self.config.path.clone(), Arc::clone(self.cluster.clock()));
+        let (path, root) = (self.config.path.clone(), self.config.root.clone());
+        let clock = Arc::clone(self.cluster.clock());
         let opening = task::blocking(move || {
-            let mut capture = Capture::open(&path, clock)?;
+            let mut capture = Capture::open_below(root, &path, clock)?;
             Ok::<_, OpenError>((capture.check_wal(), capture, identify(&path)))
         });
         let opened = opening.await.map_err(|error| End::Unusable(error.to_string()))?;

@@ -61,7 +61,7 @@ fn a_new_release_is_searched_but_a_link_in_it_is_not_followed() {
     create(&machine.join("two/db/b.db"), 2);
     create(&machine.join("private.db"), 3);
     link("one", "current");
-    let _process = run(&machine, &[]);
+    let process = run(&machine, &[]);
     stdout(&seawall_in(&machine, &["sync", "a.db"]));
     link("two", "current");
     wait_for("the new release is backed up", TIMEOUT, || backed_up(root.path(), "b.db") == Some(2));
@@ -71,6 +71,8 @@ fn a_new_release_is_searched_but_a_link_in_it_is_not_followed() {
         fs::read_to_string(machine.join("run.log")).unwrap().contains("not following a symbolic link")
     });
     assert!(!seawall_in(&machine, &["sync", "b.db"]).status.success());
+    assert!(process.terminate(TIMEOUT).success());
+    assert_eq!(backed_up(root.path(), "b.db"), Some(2), "nothing was read through the link");
 }
 
 #[test]
