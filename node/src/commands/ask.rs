@@ -1,11 +1,16 @@
 //! Asks the cluster and the destinations what they have, before an application starts.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
 use futures::future::join_all;
 use seawall_host::time::Instant;
 use seawall_host::{disk, time};
+use seawall_proto::database_name::DatabaseName;
+use seawall_proto::position::Lineage;
+use seawall_proto::v1::Origin;
+use seawall_server::restore::SearchScope;
 
 use super::error::CommandError;
 use super::restore_sources::BackupLocation;
@@ -86,6 +91,20 @@ async fn missing_above(url: &str) -> Option<String> {
         Ok(false) => Some(format!("{url}: {} does not exist: mount it, or create it", above.display())),
         Err(error) => Some(format!("{url}: {error}")),
     }
+}
+
+/// The lineages that `locations` have of a database, and where they come from.
+pub(super) async fn origins_of(
+    locations: &[BackupLocation],
+    name: &DatabaseName,
+    patience: &mut Duration,
+) -> Result<BTreeMap<Lineage, Origin>, CommandError> {
+    let lineages = async |location: &BackupLocation| {
+        let listing = location.source(name).list(SearchScope::Narrow).await.map_err(|error| error.to_string())?;
+        let origin = |lineage: Lineage| (lineage, listing.origins.get(&lineage).cloned().unwrap_or_default());
+        Ok(listing.lineages().into_iter().map(origin).collect::<Vec<_>>())
+    };
+    Ok(ask(locations, name.as_str(), patience, lineages).await?.into_iter().collect())
 }
 
 #[cfg(test)]

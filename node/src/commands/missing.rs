@@ -1,28 +1,23 @@
 //! Restores databases that are missing before the application starts: its disk may be new.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use seawall_agent::Search;
 use seawall_destination::Identities;
 use seawall_host::disk::{File, OpenMode};
 use seawall_host::{disk, local, process, task};
-use seawall_proto::cluster_uuid;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::Lineage;
 use seawall_proto::v1::Origin;
-use seawall_replica::consensus::Replica;
 use seawall_server::fanout::{Inherited, Successor};
 use seawall_server::node::Node;
-use seawall_server::restore::{Outcome, RestoreError, RestoreOptions, SearchScope, When, restore};
+use seawall_server::restore::{Outcome, RestoreError, RestoreOptions, When, restore};
 use tokio::sync::OnceCell;
 
-use super::ask::{RESPONSE_TIMEOUT, ask};
+use super::ask::{RESPONSE_TIMEOUT, ask, origins_of};
 use super::client_args::Client;
 use super::error::CommandError;
-use super::former_file::paths_of;
+use super::found_before::{found_before, is_kept};
 use super::outdated::lost_by_recovery;
 use super::overlooked::{has_file_name, overlooked_backups};
 use super::progress::TerminalProgress;
@@ -57,41 +52,7 @@ pub(super) async fn restore_missing(
     let is_current = async || *caught_up.get_or_init(|| node.replica().catch_up(CATCH_UP_TIMEOUT)).await;
     if !config.agent.searches.is_empty() {
         let is_known = !has_others || is_current().await;
-        let known = Some(node.replica().databases()).filter(|names| is_known && !names.is_empty());
-        // A single machine knows only databases that were on this disk. With others, a missing one may have been
-        // created on another machine.
-        let were_here = known.is_some() && !has_others;
-        let is_recovered = known.is_some() && has_others && cluster_uuid::is_recovered(&node.replica().cluster_uuid());
-        let mut names: BTreeSet<DatabaseName> = match known {
-            Some(names) => names.into_iter().filter(|name| is_kept(node.replica(), name)).collect(),
-            None => {
-                let listed = ask(&locations, "databases", &mut patience, async |location| location.databases().await);
-                listed.await?.into_iter().collect()
-            }
-        };
-        if is_recovered {
-            // The node that was left may not have known the newest ones.
-            let mut patience = CATCH_UP_TIMEOUT;
-            let listed =
-                ask(&locations, "databases", &mut patience, async |location| location.databases().await).await?;
-            let is_unknown = |name: &DatabaseName| {
-                node.replica().database(name).is_none() && node.replica().removed_lineages(name).is_empty()
-            };
-            names.extend(listed.into_iter().filter(is_unknown));
-        }
-        // The disk with a missing directory may be lost. Elsewhere, a missing file was deleted.
-        let mut lost = Vec::new();
-        for search in &config.agent.searches {
-            if !were_here || !disk::exists(search.directory()).await.map_err(|error| failure(&error))? {
-                lost.push(search.directory());
-            }
-        }
-        let is_listed = |name: &DatabaseName| config.agent.databases.iter().any(|listed| listed.name == *name);
-        for name in names.into_iter().filter(|name| !lost.is_empty() && !is_listed(name)) {
-            let path = found_at(&config.agent.searches, &name, node.replica(), &locations, &mut patience).await?;
-            let path = path.filter(|path| lost.iter().any(|directory| path.starts_with(directory)));
-            wanted.extend(path.map(|path| DatabaseConfig { path, name }));
-        }
+        wanted.extend(found_before(config, node.replica(), is_known, &locations, &mut patience).await?);
     }
     patience = patience.min(RESPONSE_TIMEOUT);
     let successor = node.successor();
@@ -124,11 +85,6 @@ pub(super) async fn restore_missing(
         }
     }
     Ok(())
-}
-
-/// Whether the cluster has the database, and is not about to remove it.
-fn is_kept(replica: &Replica, name: &DatabaseName) -> bool {
-    replica.database(name).is_some_and(|view| view.removal.is_none())
 }
 
 /// The file that `path` leads to, which may be missing.
@@ -221,50 +177,6 @@ async fn restore_one(
 /// Whether a lineage began with a file that is called something else than `path`. An imported one does not say.
 fn is_of_other_file(origin: &Origin, path: &Path) -> bool {
     !origin.cluster.is_empty() && !has_file_name(origin, path)
-}
-
-/// The path of a database that one of `searches` found; `None` if none of them would find it.
-async fn found_at(
-    searches: &[Search],
-    name: &DatabaseName,
-    replica: &Replica,
-    locations: &[BackupLocation],
-    patience: &mut Duration,
-) -> Result<Option<PathBuf>, CommandError> {
-    if searches.iter().filter(|search| search.may_find(name)).count() <= 1
-        && let Some(path) = paths_of(searches, name, None).pop()
-    {
-        return Ok(Some(path));
-    }
-    let label = match replica.database(name) {
-        Some(view) => Some(view.agent_label),
-        None if searches.iter().any(|search| search.may_find(name)) => {
-            origins_of(locations, name, patience).await?.pop_last().map(|(_, origin)| origin.agent_label)
-        }
-        None => None,
-    };
-    let paths = paths_of(searches, name, label.as_deref());
-    if let [first, second, ..] = &paths[..] {
-        let (first, second) = (first.display(), second.display());
-        tracing::warn!(
-            "`{name}` may belong at {first} or at {second}: taking the first. Give each pattern its own `name`"
-        );
-    }
-    Ok(paths.into_iter().next())
-}
-
-/// The lineages that `locations` have of a database, and where they come from.
-async fn origins_of(
-    locations: &[BackupLocation],
-    name: &DatabaseName,
-    patience: &mut Duration,
-) -> Result<BTreeMap<Lineage, Origin>, CommandError> {
-    let lineages = async |location: &BackupLocation| {
-        let listing = location.source(name).list(SearchScope::Narrow).await.map_err(|error| error.to_string())?;
-        let origin = |lineage: Lineage| (lineage, listing.origins.get(&lineage).cloned().unwrap_or_default());
-        Ok(listing.lineages().into_iter().map(origin).collect::<Vec<_>>())
-    };
-    Ok(ask(locations, name.as_str(), patience, lineages).await?.into_iter().collect())
 }
 
 fn failure(error: &dyn std::fmt::Display) -> CommandError {

@@ -20,6 +20,7 @@ mod demo;
 mod destination_args;
 mod error;
 mod former_file;
+mod found_before;
 mod health;
 mod history;
 mod holdings_view;
