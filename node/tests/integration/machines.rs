@@ -259,7 +259,11 @@ fn with_a_witness_either_of_two_machines_may_be_lost_and_the_other_has_everythin
     machines.running[1].as_ref().unwrap().signal("-CONT");
 
     let restore = ["restore", "--force", "-o", "copy.db", "--config", "seawall.yml", "--database", "app"];
-    wait_for("the second machine gives the database back", TIMEOUT, || machines.command(1, &restore).status.success());
+    // If the second machine led, it uploads what it had. Until the election is over, a restore warns and takes that.
+    wait_for("the second machine gives the database back", TIMEOUT, || {
+        let restored = machines.command(1, &restore);
+        restored.status.success() && !String::from_utf8_lossy(&restored.stderr).contains("no node could answer")
+    });
     let copy = Contents::read(&machines.folder(1).join("copy.db")).unwrap();
     copy.assert_equals(&Contents::after(SEED, 40), "from the machine that is left");
 
