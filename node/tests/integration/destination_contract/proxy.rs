@@ -107,10 +107,11 @@ async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, shared: &Shared,
         }
         if upwards {
             shared.sent.fetch_add(length as u64, Ordering::SeqCst);
-            if is_broken(shared) {
-                shared.broken.notify_waiters();
-                return;
-            }
+        }
+        // In both directions: what the server answers to half a request must not arrive either.
+        if is_broken(shared) {
+            shared.broken.notify_waiters();
+            return;
         }
         if to.write_all(&buffer[..length]).await.is_err() {
             return;
