@@ -11,7 +11,7 @@ use std::time::Duration;
 use seawall_node::destination::{FileDestination, NamedDestination};
 use seawall_node::fanout::{Fanout, FanoutOptions};
 use seawall_node::node::NodeSizes;
-use seawall_node::restore::{DestinationSource, Outcome, Progress, RestoreOptions, restore};
+use seawall_node::restore::{DestinationSource, Outcome, RestoreOptions, Silent, restore};
 use seawall_proto::object_name::ObjectName;
 use seawall_proto::position::Txid;
 use seawall_proto::v1;
@@ -133,14 +133,6 @@ fn a_cluster_without_nodes_is_recovered_with_the_identity() {
     cluster.start_node_again(0);
     application::write(&database, SEED, Some(10));
     cluster.sync_until_done("app", "all", TIMEOUT);
-}
-
-struct Silent;
-
-impl Progress for Silent {
-    fn planned(&self, _: u64) {}
-    fn read(&self, _: u64) {}
-    fn warn(&self, _: &str) {}
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use seawall_node::destination::{Destination, NamedDestination, Retention, Windows};
 use seawall_node::fanout::{Fanout, FanoutOptions};
-use seawall_node::restore::{DestinationSource, Outcome, Progress, RestoreOptions, restore};
+use seawall_node::restore::{DestinationSource, Outcome, RestoreOptions, Silent, restore};
 use seawall_proto::position::{Lineage, Txid};
 
 use crate::support::fanout_double::{TestDestination, TestLog, name, until};
@@ -19,14 +19,6 @@ const PAGES: u32 = 9_000;
 const LITTLE: usize = 64 << 10;
 const MUCH: usize = 4 << 20;
 const OURS: Lineage = Lineage(77);
-
-struct Silent;
-
-impl Progress for Silent {
-    fn planned(&self, _bytes: u64) {}
-    fn read(&self, _bytes: u64) {}
-    fn warn(&self, _message: &str) {}
-}
 
 fn start(log: &TestLog, place: NamedDestination) -> Fanout {
     seawall_host::real::install();

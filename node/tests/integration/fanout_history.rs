@@ -5,23 +5,13 @@ use std::time::Duration;
 
 use seawall_node::destination::{Deletion, NamedDestination, Retention, Windows};
 use seawall_node::fanout::{Fanout, FanoutOptions};
-use seawall_node::restore::{DestinationSource, Outcome, Progress, RestoreOptions, When, restore};
+use seawall_node::restore::{DestinationSource, Outcome, RestoreOptions, Silent, When, restore};
 use seawall_proto::object_name::{Level, ObjectName};
 use seawall_proto::position::Txid;
 
 use crate::support::fanout_double::{Behaviour, TestDestination, TestLog, name, until};
 
 const SHORT: Duration = Duration::from_millis(10);
-
-struct Quiet;
-
-impl Progress for Quiet {
-    fn planned(&self, _bytes: u64) {}
-    fn read(&self, _bytes: u64) {}
-    fn warn(&self, message: &str) {
-        panic!("{message}");
-    }
-}
 
 fn start(log: &TestLog, destinations: Vec<NamedDestination>) -> Fanout {
     seawall_host::real::install();
@@ -83,7 +73,7 @@ async fn restored(log: &TestLog, store: &TestDestination, when: When) -> Result<
     let directory = tempfile::tempdir().unwrap();
     let source = DestinationSource::new(Arc::new(store.clone()), name("app"));
     let options = RestoreOptions { when, ..RestoreOptions::new(directory.path().join("app.db")) };
-    match restore(&source, &options, &Quiet).await {
+    match restore(&source, &options, &Silent).await {
         Ok(Outcome::Restored(restored)) => {
             assert_eq!(restored.position.checksum, log.checksum(&name("app"), restored.position.txid));
             Ok(restored.position.txid)

@@ -45,7 +45,6 @@ mod quotas;
 mod reload;
 mod restore_follow;
 mod restore_from_cluster;
-mod restore_from_objects;
 #[cfg(feature = "remote")]
 mod restore_sources;
 mod security_limits;
@@ -57,7 +56,6 @@ mod support;
 mod take_over;
 mod vanishing_disks;
 mod verification;
-mod verify_objects;
 mod which_cluster;
 mod whole_destinations;
 mod witness;

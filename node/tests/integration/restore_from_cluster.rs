@@ -7,7 +7,7 @@ use seawall_host::net::{Channel, ChannelOptions};
 use seawall_host::time::UnixMillis;
 use seawall_node::node::NodeSizes;
 use seawall_node::restore::{
-    ClusterSource, Outcome, Progress, RestoreError, RestoreOptions, Restored, SourceError, When, restore,
+    ClusterSource, Outcome, RestoreError, RestoreOptions, Restored, Silent, SourceError, When, restore,
 };
 use seawall_proto::object_name::Level;
 use seawall_proto::position::{Lineage, Position, Txid};
@@ -17,16 +17,6 @@ use seawall_proto::v1::restore_client::RestoreClient;
 use testkit::history::{EPOCH, History};
 
 use crate::support::nodes::{Cluster, TEST_TIMEOUT};
-
-struct Silent;
-
-impl Progress for Silent {
-    fn planned(&self, _: u64) {}
-    fn read(&self, _: u64) {}
-    fn warn(&self, message: &str) {
-        eprintln!("{message}");
-    }
-}
 
 /// Starts a cluster with one destination.
 async fn start() -> Cluster {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use seawall_host::time::{self, Instant};
 use seawall_node::destination::FileDestination;
 use seawall_node::node::NodeSizes;
-use seawall_node::restore::{DestinationSource, Outcome, Progress, RestoreOptions, restore};
+use seawall_node::restore::{DestinationSource, Outcome, RestoreOptions, Silent, restore};
 use seawall_proto::object_name::{Level, ObjectName};
 use seawall_proto::position::{Lineage, Txid};
 use seawall_proto::v1;
@@ -19,14 +19,6 @@ use testkit::history::History;
 use crate::support::nodes::{Cluster, TEST_TIMEOUT};
 
 const PLACES: [&str; 2] = ["a", "b"];
-
-struct Silent;
-
-impl Progress for Silent {
-    fn planned(&self, _: u64) {}
-    fn read(&self, _: u64) {}
-    fn warn(&self, _: &str) {}
-}
 
 /// Two destinations that are verified every second.
 fn destinations(more: &str) -> String {

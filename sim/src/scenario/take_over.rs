@@ -18,7 +18,9 @@ use seawall_proto::position::Position;
 use seawall_server::config::DiskConfig;
 use seawall_server::fanout::{FanoutOptions, Inherited, Successor};
 use seawall_server::node::NodeSizes;
-use seawall_server::restore::{DestinationSource, MultiSource, Outcome, RestoreOptions, RestoreSource, restore};
+use seawall_server::restore::{
+    DestinationSource, MultiSource, Outcome, RestoreOptions, RestoreSource, Silent, restore,
+};
 use tokio::sync::oneshot;
 
 use super::finale::{self, Expect, Origin};
@@ -30,7 +32,7 @@ use crate::application::source::Source;
 use crate::destination::Bucket;
 use crate::oracles::taken_over;
 use crate::random::{Random, Stream};
-use crate::stage::{Configuration, Host, Quiet, Stage};
+use crate::stage::{Configuration, Host, Stage};
 use crate::world;
 
 /// How often that happens at the end of a run.
@@ -240,7 +242,7 @@ async fn restore_to(
     if let Some(directory) = path.parent() {
         disk::create_directories(directory).await.map_err(|error| error.to_string())?;
     }
-    match restore(&source, &RestoreOptions::new(path), &Quiet).await {
+    match restore(&source, &RestoreOptions::new(path), &Silent).await {
         Ok(Outcome::Restored(restored)) => Ok(restored.position),
         Ok(other) => Err(format!("what happened was {other:?}")),
         Err(error) => Err(error.to_string()),

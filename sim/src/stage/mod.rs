@@ -21,7 +21,7 @@ pub use crowd::{CROWD, due_databases};
 pub use fault_counts::FaultCounts;
 pub use foreign_host::ForeignHost;
 pub use host::Host;
-pub use operator::{Operator, Quiet, RestoreFailure, RestoredDatabase};
+pub use operator::{Operator, RestoreFailure, RestoredDatabase};
 pub use roster::{Change, Roster};
 
 use crate::world::Machine;

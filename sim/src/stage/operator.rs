@@ -9,7 +9,7 @@ use bytes::Bytes;
 use seawall_host::{disk, time};
 use seawall_proto::position::{Lineage, PageSize, Position};
 use seawall_server::restore::{
-    DEFAULT_CHECKPOINT_INTERVAL, Outcome, Progress, Report, RestoreOptions, RestoreSource, When, restore, verify,
+    DEFAULT_CHECKPOINT_INTERVAL, Outcome, Report, RestoreOptions, RestoreSource, Silent, When, restore, verify,
 };
 use tokio::sync::{Mutex, oneshot};
 
@@ -55,15 +55,6 @@ pub struct Operator {
     shaky: Machine,
     trouble: Mutex<()>,
     count: AtomicU64,
-}
-
-/// Hears nothing of how a restore goes.
-pub struct Quiet;
-
-impl Progress for Quiet {
-    fn planned(&self, _bytes: u64) {}
-    fn read(&self, _bytes: u64) {}
-    fn warn(&self, _message: &str) {}
 }
 
 impl Operator {
@@ -114,7 +105,7 @@ impl Operator {
         let (answer, answered) = oneshot::channel();
         world::current().spawn_on(self.machine, async move {
             let source = source();
-            let verified = time::timeout(TIMEOUT, verify(source.as_ref(), true, 4, &Quiet)).await;
+            let verified = time::timeout(TIMEOUT, verify(source.as_ref(), true, 4, &Silent)).await;
             let verified = verified.map_err(|_elapsed| RestoreFailure::Hangs);
             let verified = verified.and_then(|it| it.map_err(|error| RestoreFailure::Refused(error.to_string())));
             let _ = answer.send(verified);
@@ -207,7 +198,7 @@ async fn run(source: Arc<dyn RestoreSource>, options: RestoreOptions) -> Result<
     if let Some(parent) = options.output.parent() {
         disk::create_directories(parent).await.map_err(|error| refused(&error))?;
     }
-    let outcome = time::timeout(TIMEOUT, restore(source.as_ref(), &options, &Quiet)).await;
+    let outcome = time::timeout(TIMEOUT, restore(source.as_ref(), &options, &Silent)).await;
     outcome.map_err(|_elapsed| RestoreFailure::Hangs)?.map_err(|error| refused(&error))
 }
 

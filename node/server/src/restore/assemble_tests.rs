@@ -1,57 +1,20 @@
 use std::path::Path;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, stream};
 use proptest::prelude::*;
 use seawall_proto::object_name::{Level, ObjectName};
 use seawall_proto::position::Lineage;
 use testkit::history::History;
 
+use super::super::memory_source::MemorySource;
 use super::super::options::{RestoreOptions, When};
-use super::super::outcome::Progress;
-use super::super::source::{ByteStream, Listing, RestoreSource, SearchScope, SourceError};
+use super::super::outcome::Silent;
 use super::*;
 
-struct Silent;
-
-impl Progress for Silent {
-    fn planned(&self, _: u64) {}
-    fn read(&self, _: u64) {}
-    fn warn(&self, _: &str) {}
-}
-
-/// Objects in memory; those from a txid on cannot be read.
-struct Memory {
-    objects: Vec<(ObjectName, Bytes)>,
-    fails_from: u64,
-}
-
-impl RestoreSource for Memory {
-    fn describe(&self) -> &str {
-        "memory"
-    }
-
-    fn list(&self, _: SearchScope) -> BoxFuture<'_, Result<Listing, SourceError>> {
-        let describe = |(route, (name, bytes)): (usize, &(ObjectName, Bytes))| SourceObject {
-            origin: Arc::from("memory"),
-            route: route as u32,
-            name: *name,
-            size: bytes.len() as u64,
-            commit_time_ms: None,
-        };
-        let objects = self.objects.iter().enumerate().map(describe).collect();
-        async { Ok(Listing { objects, ..Listing::default() }) }.boxed()
-    }
-
-    fn read(&self, object: &SourceObject) -> ByteStream {
-        if object.name.last.0 >= self.fails_from {
-            let error = SourceError::Unusable { origin: "memory".to_owned(), cause: "gone".to_owned() };
-            return stream::iter([Err(error)]).boxed();
-        }
-        stream::iter([Ok(self.objects[object.route as usize].1.clone())]).boxed()
-    }
+/// A source that goes away when an object is read that reaches this txid.
+fn failing_from(txid: u64, objects: &[(ObjectName, Bytes)]) -> MemorySource {
+    let fails_at = objects.iter().filter(|(name, _)| name.last.0 >= txid).map(|(name, _)| (*name, 0)).collect();
+    MemorySource { fails_at, ..MemorySource::of(objects.to_vec()) }
 }
 
 /// What a run does when it fails.
@@ -62,7 +25,7 @@ enum Leaves {
 }
 
 /// Restores. Returns the result and the file, or `None` if that failed.
-async fn attempt(source: &Memory, output: &Path, when: When, leaves: Leaves) -> Option<(Restored, Vec<u8>)> {
+async fn attempt(source: &MemorySource, output: &Path, when: When, leaves: Leaves) -> Option<(Restored, Vec<u8>)> {
     let options = RestoreOptions { when, ..RestoreOptions::new(output) };
     let mut search = Search::new(source, &Silent, &options);
     assert!(search.begin().await.unwrap());
@@ -132,7 +95,7 @@ proptest! {
         let output = directory.path().join("restored.db");
         // The last object, of everything, is for earlier states only: it makes none of the failures pass.
         let all = objects(&history, &cuts);
-        let failing = |fails_from| Memory { objects: all[..all.len() - 1].to_vec(), fails_from };
+        let failing = |fails_from| failing_from(fails_from, &all[..all.len() - 1]);
         let (restored, bytes, expected) = run(async {
             let first = attempt(&failing(first_fails), &output, When::Newest, Leaves::Checkpoint).await;
             assert!(first.is_none());
@@ -150,7 +113,7 @@ proptest! {
             let other = History::random(30, seed.wrapping_add(1));
             let wanted = if other_database { &other } else { &history };
             let txid = target.unwrap_or(30);
-            let source = Memory { objects: objects(wanted, &cuts), fails_from: u64::MAX };
+            let source = MemorySource::of(objects(wanted, &cuts));
             let when = target.map_or(When::Newest, |txid| When::Txid(Txid(txid)));
             let (restored, bytes) = attempt(&source, &output, when, Leaves::Checkpoint).await.unwrap();
             (restored, bytes, (wanted.position(txid), wanted.states[txid as usize].file()))
@@ -169,13 +132,13 @@ fn what_was_proven_is_not_read_again() {
     let output = directory.path().join("restored.db");
     let objects = vec![history.snapshot(10), history.log(11, 20), history.log(21, 30)];
     run(async {
-        let failing = Memory { objects: objects.clone(), fails_from: 21 };
+        let failing = failing_from(21, &objects);
         assert!(attempt(&failing, &output, When::Newest, Leaves::Checkpoint).await.is_none());
         let (mut rest, state) = (objects.clone(), directory.path().join(".restored.db.restore-state"));
         assert!(state.exists());
         // What is not needed any more may be broken.
         rest[1].1 = Bytes::from_static(b"nonsense");
-        let source = Memory { objects: rest, fails_from: u64::MAX };
+        let source = MemorySource::of(rest);
         let (restored, bytes) = attempt(&source, &output, When::Newest, Leaves::Checkpoint).await.unwrap();
         assert_eq!(restored.position, history.position(30));
         assert!(bytes == history.states[30].file());
@@ -195,11 +158,11 @@ fn a_lineage_that_continues_another_one_is_restored_and_resumed() {
     let output = directory.path().join("restored.db");
     let mut objects = vec![first.snapshot(10), first.log(11, 20), difference, next.log(2, 2)];
     run(async {
-        let failing = Memory { objects: objects.clone(), fails_from: 20 };
+        let failing = failing_from(20, &objects);
         assert!(attempt(&failing, &output, When::Newest, Leaves::Checkpoint).await.is_none());
         // What was restored already may be broken.
         objects[0].1 = Bytes::from_static(b"nonsense");
-        let source = Memory { objects, fails_from: u64::MAX };
+        let source = MemorySource::of(objects);
         let (restored, bytes) = attempt(&source, &output, When::Newest, Leaves::Checkpoint).await.unwrap();
         assert_eq!(restored.position, next.position(2));
         assert!(bytes == next.states[2].file());
@@ -219,7 +182,7 @@ fn of_two_states_with_one_txid_the_one_that_was_continued_is_restored() {
     for continued in &both {
         let directory = tempfile::tempdir().unwrap();
         let objects = vec![common.log(1, 10), both[0].log(11, 11), both[1].log(11, 11), continued.log(12, 12)];
-        let source = Memory { objects, fails_from: u64::MAX };
+        let source = MemorySource::of(objects);
         let output = directory.path().join("restored.db");
         let (restored, bytes) = run(attempt(&source, &output, When::Newest, Leaves::Checkpoint)).unwrap();
         assert_eq!(restored.position, continued.position(12));

@@ -15,6 +15,8 @@ mod fork;
 mod history;
 mod integrity;
 mod inventory;
+#[cfg(test)]
+mod memory_source;
 mod multi_source;
 mod options;
 mod outcome;
@@ -43,7 +45,7 @@ pub use history::{Gap, History, LevelTotal, LineageHistory, Run, TimedRun, histo
 pub use inventory::{NewestState, Stored, find_databases, newest_states};
 pub use multi_source::MultiSource;
 pub use options::{DEFAULT_CHECKPOINT_INTERVAL, DEFAULT_PARALLELISM, RestoreOptions, When};
-pub use outcome::{Estimate, Outcome, PlannedObject, Progress, Restored};
+pub use outcome::{Estimate, Outcome, PlannedObject, Progress, Restored, Silent};
 pub(crate) use plan::{Reach, borrowed, leads_nowhere, reachable};
 pub use run::{known_as, note, restore};
 pub use seawall_destination::IntegrityCheck;

@@ -75,3 +75,12 @@ pub enum Outcome {
     /// The source has nothing, so nothing was done, as requested.
     NothingToRestore,
 }
+
+/// Reports nothing.
+pub struct Silent;
+
+impl Progress for Silent {
+    fn planned(&self, _: u64) {}
+    fn read(&self, _: u64) {}
+    fn warn(&self, _: &str) {}
+}

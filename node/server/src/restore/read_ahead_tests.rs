@@ -1,94 +1,23 @@
-use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use proptest::prelude::*;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::object_name::{Level, ObjectName};
 use seawall_proto::position::{Lineage, PageNumber, PageSize, Txid};
 use seawall_proto::segment::{SegmentEncoder, SegmentHeader, SegmentKind};
 
-use super::super::source::{Listing, SearchScope};
+use super::super::memory_source::MemorySource;
+use super::super::source::SearchScope;
 use super::*;
 
-#[derive(Default)]
-struct Counts {
-    now: usize,
-    most: usize,
-}
-
-/// Objects in memory, given part by part or as streams; reading fails at a byte of one of them.
-struct Memory {
-    objects: Vec<Bytes>,
-    streamed: bool,
-    fails_at: Option<(usize, usize)>,
-    reads: Arc<Mutex<Counts>>,
-}
-
-impl Memory {
-    fn described(&self) -> Vec<SourceObject> {
-        let describe = |(route, bytes): (usize, &Bytes)| SourceObject {
-            origin: Arc::from("memory"),
-            route: route as u32,
-            name: name(route),
-            size: bytes.len() as u64,
-            commit_time_ms: None,
-        };
-        self.objects.iter().enumerate().map(describe).collect()
-    }
-
-    fn failure() -> SourceError {
-        SourceError::Unusable { origin: "memory".to_owned(), cause: "gone".to_owned() }
-    }
+/// A source of these objects, which gives them part by part or as streams.
+fn source(objects: Vec<Bytes>, streamed: bool) -> MemorySource {
+    let objects = objects.into_iter().enumerate().map(|(number, bytes)| (name(number), bytes));
+    MemorySource { reads_parts: !streamed, ..MemorySource::of(objects) }
 }
 
 fn name(number: usize) -> ObjectName {
     let txid = Txid(number as u64 + 1);
     let checksum_after = Checksum::EMPTY;
     ObjectName { lineage: Lineage(1), level: Level::Log, first: txid, last: txid, checksum_after, base: None }
-}
-
-impl RestoreSource for Memory {
-    fn describe(&self) -> &str {
-        "memory"
-    }
-
-    fn list(&self, _: SearchScope) -> BoxFuture<'_, Result<Listing, SourceError>> {
-        async { Ok(Listing::default()) }.boxed()
-    }
-
-    fn read(&self, object: &SourceObject) -> ByteStream {
-        let bytes = &self.objects[object.route as usize];
-        let end = self.fails_at.filter(|(failing, _)| *failing == object.route as usize).map(|(_, at)| at);
-        let whole = &bytes[..end.unwrap_or(bytes.len())];
-        let mut pieces: Vec<_> = whole.chunks(700).map(|piece| Ok(Bytes::copy_from_slice(piece))).collect();
-        pieces.extend(end.map(|_| Err(Self::failure())));
-        stream::iter(pieces).boxed()
-    }
-
-    fn read_part(&self, object: &SourceObject, offset: u64, length: u64) -> Option<PartRead> {
-        if self.streamed {
-            return None;
-        }
-        let end = (offset + length) as usize;
-        let fails = self
-            .fails_at
-            .is_some_and(|(failing, at)| failing == object.route as usize && (offset as usize..end).contains(&at));
-        let bytes = self.objects[object.route as usize].slice(offset as usize..end);
-        let reads = Arc::clone(&self.reads);
-        let read = async move {
-            {
-                let mut reads = reads.lock();
-                reads.now += 1;
-                reads.most = reads.most.max(reads.now);
-            }
-            // Later parts are often there first.
-            for _ in 0..offset % 5 {
-                tokio::task::yield_now().await;
-            }
-            reads.lock().now -= 1;
-            if fails { Err(Self::failure()) } else { Ok(bytes) }
-        };
-        Some(read.boxed())
-    }
 }
 
 fn segment(number: usize, pages: u32) -> Bytes {
@@ -115,8 +44,8 @@ fn events(bytes: &Bytes) -> Vec<SegmentEvent> {
     std::iter::from_fn(|| decoder.next().unwrap()).collect()
 }
 
-async fn read_all(memory: &Memory, limits: ReadLimits) -> (Vec<Vec<SegmentEvent>>, Option<Broken>, usize) {
-    let described = memory.described();
+async fn read_all(memory: &MemorySource, limits: ReadLimits) -> (Vec<Vec<SegmentEvent>>, Option<Broken>, usize) {
+    let described = memory.listed(SearchScope::Narrow);
     let mut reading = ReadAhead::start(memory, described.iter(), limits);
     let mut found = Vec::new();
     let mut read = 0;
@@ -153,12 +82,12 @@ proptest! {
         parts in 1..9_usize,
     ) {
         let objects: Vec<Bytes> = pages.iter().enumerate().map(|(number, pages)| segment(number, *pages)).collect();
-        let memory = Memory { objects, streamed, fails_at: None, reads: Arc::default() };
+        let memory = source(objects, streamed);
         let (found, broken, read) = run(read_all(&memory, ReadLimits { parts, part_bytes }));
         prop_assert!(broken.is_none(), "{broken:?}");
-        prop_assert!(found == memory.objects.iter().map(events).collect::<Vec<_>>());
-        prop_assert_eq!(read, memory.objects.iter().map(Bytes::len).sum::<usize>());
-        prop_assert!(memory.reads.lock().most <= parts);
+        prop_assert!(found == memory.objects.iter().map(|(_, bytes)| events(bytes)).collect::<Vec<_>>());
+        prop_assert_eq!(read, memory.objects.iter().map(|(_, bytes)| bytes.len()).sum::<usize>());
+        prop_assert!(memory.reads.lock().most_parts <= parts);
     }
 
     #[test]
@@ -175,13 +104,13 @@ proptest! {
         let object = object.index(objects.len());
         let at = at.index(objects[object].len());
         let right: Vec<_> = objects.iter().map(events).collect();
-        let mut memory = Memory { objects, streamed, fails_at: None, reads: Arc::default() };
+        let mut memory = source(objects, streamed);
         if damaged {
-            let mut bytes = memory.objects[object].to_vec();
+            let mut bytes = memory.objects[object].1.to_vec();
             bytes[at] ^= 1;
-            memory.objects[object] = bytes.into();
+            memory.objects[object].1 = bytes.into();
         } else {
-            memory.fails_at = Some((object, at));
+            memory.fails_at = vec![(name(object), at)];
         }
         let (found, broken, _) = run(read_all(&memory, ReadLimits { parts, part_bytes }));
         let broken = broken.expect("the failure went unnoticed");
@@ -210,16 +139,16 @@ proptest! {
         let object = object.index(objects.len() - 1);
         let at = at.index(objects[object].len());
         let right: Vec<_> = objects.iter().map(events).collect();
-        let mut memory = Memory { objects, streamed, fails_at: None, reads: Arc::default() };
+        let mut memory = source(objects, streamed);
         if damaged {
-            let mut bytes = memory.objects[object].to_vec();
+            let mut bytes = memory.objects[object].1.to_vec();
             bytes[at] ^= 1;
-            memory.objects[object] = bytes.into();
+            memory.objects[object].1 = bytes.into();
         } else {
-            memory.fails_at = Some((object, at));
+            memory.fails_at = vec![(name(object), at)];
         }
         let found = run(async {
-            let described = memory.described();
+            let described = memory.listed(SearchScope::Narrow);
             let mut reading = ReadAhead::start(&memory, described.iter(), ReadLimits { parts, part_bytes });
             let mut found: Vec<Vec<SegmentEvent>> = vec![Vec::new(); right.len()];
             let mut ends = vec![None; right.len()];
@@ -241,9 +170,9 @@ proptest! {
 #[test]
 fn what_is_left_of_an_object_is_skipped() {
     let objects: Vec<Bytes> = (0..3).map(|number| segment(number, 50)).collect();
-    let memory = Memory { objects, streamed: false, fails_at: None, reads: Arc::default() };
+    let memory = source(objects, false);
     run(async {
-        let described = memory.described();
+        let described = memory.listed(SearchScope::Narrow);
         let limits = ReadLimits { parts: 2, part_bytes: 1000 };
         let mut reading = ReadAhead::start(&memory, described.iter(), limits);
         assert_eq!(reading.next(0).await.unwrap().object, 0);
@@ -253,14 +182,14 @@ fn what_is_left_of_an_object_is_skipped() {
 
 #[test]
 fn no_more_is_read_than_there_is_room_for() {
-    let memory = Memory { objects: vec![segment(0, 2000)], streamed: false, fails_at: None, reads: Arc::default() };
+    let memory = source(vec![segment(0, 2000)], false);
     run(async {
-        let described = memory.described();
+        let described = memory.listed(SearchScope::Narrow);
         let reading = ReadAhead::start(&memory, described.iter(), ReadLimits { parts: 3, part_bytes: 10_000 });
         for _ in 0..1000 {
             tokio::task::yield_now().await;
         }
-        let most = memory.reads.lock().most;
+        let most = memory.reads.lock().most_parts;
         assert!((1..=3).contains(&most), "{most}");
         drop(reading);
     });

@@ -155,3 +155,7 @@ async fn show(search: &Search<'_>, plan: &Plan) -> Outcome {
     };
     Outcome::Planned { lineage: plan.lineage, txid: plan.target, objects, estimate }
 }
+
+#[cfg(test)]
+#[path = "run_tests.rs"]
+mod tests;

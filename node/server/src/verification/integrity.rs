@@ -10,18 +10,7 @@ use seawall_proto::position::{Lineage, Txid};
 
 use super::context::Context;
 use super::pace::PacedSource;
-use crate::restore::{DestinationSource, IntegrityCheck, Progress, RestoreOptions, When, restore};
-
-/// Nobody watches these restores.
-struct Silent;
-
-impl Progress for Silent {
-    fn planned(&self, _: u64) {}
-    fn read(&self, _: u64) {}
-    fn warn(&self, message: &str) {
-        tracing::debug!("while restoring for an integrity check: {message}");
-    }
-}
+use crate::restore::{DestinationSource, IntegrityCheck, RestoreOptions, Silent, When, restore};
 
 /// Restores a state into the scratch directory and has SQLite check it, if that is configured. Returns the problem, if
 /// there is one.

@@ -1,51 +1,15 @@
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, stream};
-use parking_lot::Mutex;
 use rusqlite::Connection;
-use seawall_proto::object_name::{Level, ObjectName};
+use seawall_proto::object_name::Level;
 use testkit::history::History;
 
+use super::super::super::memory_source::MemorySource;
 use super::super::super::options::RestoreOptions;
-use super::super::super::outcome::Progress;
+use super::super::super::outcome::Silent;
 use super::super::super::run::restore_copy;
-use super::super::super::source::{ByteStream, Listing, RestoreSource, SearchScope, SourceError, SourceObject};
 use super::*;
-
-struct Silent;
-
-impl Progress for Silent {
-    fn planned(&self, _: u64) {}
-    fn read(&self, _: u64) {}
-    fn warn(&self, _: &str) {}
-}
-
-/// Objects in memory.
-#[derive(Default)]
-struct Memory(Mutex<Vec<(ObjectName, Bytes)>>);
-
-impl RestoreSource for Memory {
-    fn describe(&self) -> &str {
-        "memory"
-    }
-
-    fn list(&self, _: SearchScope) -> BoxFuture<'_, Result<Listing, SourceError>> {
-        let held = self.0.lock();
-        let objects = held.iter().enumerate().map(|(route, (name, bytes))| SourceObject {
-            route: route as u32,
-            ..SourceObject::listed(&Arc::from("memory"), *name, bytes.len() as u64)
-        });
-        let objects = objects.collect();
-        async { Ok(Listing { objects, ..Listing::default() }) }.boxed()
-    }
-
-    fn read(&self, object: &SourceObject) -> ByteStream {
-        stream::iter([Ok(self.0.lock()[object.route as usize].1.clone())]).boxed()
-    }
-}
 
 fn pages(connection: &Connection) -> BTreeMap<u32, Vec<u8>> {
     let mut statement = connection.prepare("SELECT pgno, data FROM sqlite_dbpage").unwrap();
@@ -80,8 +44,8 @@ impl Application {
     }
 
     /// Ships the newest transaction.
-    fn ship(&self, source: &Memory) {
-        source.0.lock().push(self.history.log(self.history.head(), self.history.head()));
+    fn ship(&self, source: &mut MemorySource) {
+        source.objects.push(self.history.log(self.history.head(), self.history.head()));
     }
 
     fn newest(&self) -> Position {
@@ -91,7 +55,7 @@ impl Application {
 
 struct Fixture {
     directory: tempfile::TempDir,
-    source: Memory,
+    source: MemorySource,
     options: RestoreOptions,
 }
 
@@ -100,7 +64,7 @@ impl Fixture {
         seawall_host::real::install();
         let directory = tempfile::tempdir().unwrap();
         let options = RestoreOptions::new(directory.path().join("copy.db"));
-        Self { directory, source: Memory::default(), options }
+        Self { directory, source: MemorySource::default(), options }
     }
 
     fn application(&self, name: &str, lineage: u64, sql: &str) -> Application {
@@ -144,10 +108,10 @@ const FILL: &str = "INSERT INTO t SELECT value, randomblob(300) FROM (WITH RECUR
 #[tokio::test]
 async fn readers_see_each_state_page_by_page_whatever_the_application_does() {
     for vacuum in ["NONE", "FULL", "INCREMENTAL"] {
-        let fixture = Fixture::new();
+        let mut fixture = Fixture::new();
         let mut application =
             fixture.application("app.db", 1, &format!("PRAGMA auto_vacuum = {vacuum}; CREATE TABLE t (a, b)"));
-        application.ship(&fixture.source);
+        application.ship(&mut fixture.source);
         let notes = fixture.restore().await;
         let mut copy = fixture.open(&notes).await;
         let reader = fixture.reader();
@@ -171,7 +135,7 @@ async fn readers_see_each_state_page_by_page_whatever_the_application_does() {
         .enumerate()
         {
             application.commit(sql);
-            application.ship(&fixture.source);
+            application.ship(&mut fixture.source);
             // Two at once, now and then.
             if number % 4 == 3 {
                 continue;
@@ -190,9 +154,9 @@ async fn readers_see_each_state_page_by_page_whatever_the_application_does() {
 
 #[tokio::test]
 async fn a_follower_that_was_killed_while_it_wrote_knows_which_state_it_left() {
-    let fixture = Fixture::new();
+    let mut fixture = Fixture::new();
     let mut application = fixture.application("app.db", 1, "CREATE TABLE t (a, b)");
-    application.ship(&fixture.source);
+    application.ship(&mut fixture.source);
     let notes = fixture.restore().await;
     let before = fixture.open(&notes).await.shown().unwrap();
     application.commit(FILL);
@@ -201,7 +165,7 @@ async fn a_follower_that_was_killed_while_it_wrote_knows_which_state_it_left() {
     notes.write(Some(before), Noted { position: newest, ..before }).await.unwrap();
     let mut copy = fixture.open(&notes).await;
     assert_eq!(copy.shown(), Some(before));
-    application.ship(&fixture.source);
+    application.ship(&mut fixture.source);
     assert!(fixture.catch_up(&mut copy).await.unwrap());
     copy.close().await;
     assert_eq!(fixture.open(&notes).await.shown().unwrap().position, newest);
@@ -209,10 +173,10 @@ async fn a_follower_that_was_killed_while_it_wrote_knows_which_state_it_left() {
 
 #[tokio::test]
 async fn what_another_program_wrote_is_noticed_and_undone() {
-    let fixture = Fixture::new();
+    let mut fixture = Fixture::new();
     let mut application = fixture.application("app.db", 1, "CREATE TABLE t (a, b)");
     application.commit(FILL);
-    fixture.source.0.lock().push(application.history.snapshot(2));
+    fixture.source.objects.push(application.history.snapshot(2));
     let notes = fixture.restore().await;
     let mut copy = fixture.open(&notes).await;
     copy.file().check().await.unwrap();
@@ -221,7 +185,7 @@ async fn what_another_program_wrote_is_noticed_and_undone() {
     let error = copy.file().check().await.unwrap_err();
     assert!(error.to_string().contains("another program has written to it"), "{error}");
     application.commit("INSERT INTO t VALUES (1, 2)");
-    application.ship(&fixture.source);
+    application.ship(&mut fixture.source);
     assert!(
         matches!(fixture.catch_up(&mut copy).await, Err(RestoreError::Disk(_))),
         "nothing is written over it unseen"
@@ -238,10 +202,10 @@ async fn what_another_program_wrote_is_noticed_and_undone() {
 
 #[tokio::test]
 async fn another_history_takes_the_place_of_the_first_for_connections_that_are_open() {
-    let fixture = Fixture::new();
+    let mut fixture = Fixture::new();
     let mut first = fixture.application("one.db", 1, "CREATE TABLE t (a, b); CREATE TABLE x (a)");
     first.commit(FILL);
-    fixture.source.0.lock().push(first.history.log(1, 2));
+    fixture.source.objects.push(first.history.log(1, 2));
     let notes = fixture.restore().await;
     let mut copy = fixture.open(&notes).await;
     let reader = fixture.reader();
@@ -254,13 +218,13 @@ async fn another_history_takes_the_place_of_the_first_for_connections_that_are_o
     // As many changes of the schema, with the table at another place.
     let mut second = fixture.application("two.db", 2, "CREATE TABLE x (a); CREATE TABLE t (b, a)");
     second.commit("INSERT INTO t VALUES (5, 7)");
-    *fixture.source.0.lock() = vec![second.history.log(1, 2)];
+    fixture.source.objects = vec![second.history.log(1, 2)];
     let options = RestoreOptions { lineage: Some(Lineage(2)), ..fixture.options.clone() };
     assert!(copy.catch_up(&mut Search::new(&fixture.source, &Silent, &options)).await.unwrap());
     assert_eq!(sum(&reader), 7);
     compare(&reader, &copy, &second);
     second.commit("CREATE INDEX i ON t (a); INSERT INTO t VALUES (5, 8)");
-    second.ship(&fixture.source);
+    second.ship(&mut fixture.source);
     assert!(copy.catch_up(&mut Search::new(&fixture.source, &Silent, &options)).await.unwrap());
     assert_eq!(sum(&reader), 15);
     compare(&reader, &copy, &second);
@@ -268,22 +232,22 @@ async fn another_history_takes_the_place_of_the_first_for_connections_that_are_o
 
 #[tokio::test]
 async fn pages_of_another_size_need_another_file() {
-    let fixture = Fixture::new();
+    let mut fixture = Fixture::new();
     let mut application = fixture.application("app.db", 1, "CREATE TABLE t (a, b)");
-    application.ship(&fixture.source);
+    application.ship(&mut fixture.source);
     let notes = fixture.restore().await;
     let mut copy = fixture.open(&notes).await;
     application.history.change_page_size(1024, 3);
-    fixture.source.0.lock().push(application.history.log(2, 2));
+    fixture.source.objects.push(application.history.log(2, 2));
     let RestoreError::Disk(error) = fixture.catch_up(&mut copy).await.unwrap_err() else { panic!("not the copy's") };
     assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
 }
 
 #[tokio::test]
 async fn a_damaged_object_is_replaced_by_another_that_leads_there() {
-    let fixture = Fixture::new();
+    let mut fixture = Fixture::new();
     let mut application = fixture.application("app.db", 1, "CREATE TABLE t (a, b)");
-    application.ship(&fixture.source);
+    application.ship(&mut fixture.source);
     let notes = fixture.restore().await;
     let mut copy = fixture.open(&notes).await;
     application.commit(FILL);
@@ -291,10 +255,10 @@ async fn a_damaged_object_is_replaced_by_another_that_leads_there() {
     let (name, bytes) = application.history.log(2, 3);
     let mut damaged = bytes.to_vec();
     damaged[bytes.len() / 3] ^= 1;
-    fixture.source.0.lock().push((name, damaged.into()));
+    fixture.source.objects.push((name, damaged.into()));
     assert!(fixture.catch_up(&mut copy).await.is_err());
     compare_first(&fixture, &application);
-    fixture.source.0.lock().push(application.history.squashed(Level::One, 2, 3));
+    fixture.source.objects.push(application.history.squashed(Level::One, 2, 3));
     assert!(fixture.catch_up(&mut copy).await.unwrap());
     compare(&fixture.reader(), &copy, &application);
 }
@@ -306,27 +270,27 @@ fn compare_first(fixture: &Fixture, application: &Application) {
 
 #[tokio::test]
 async fn a_merged_object_is_enough_while_single_transactions_have_not_got_that_far() {
-    let fixture = Fixture::new();
+    let mut fixture = Fixture::new();
     let mut application = fixture.application("app.db", 1, "CREATE TABLE t (a, b)");
-    application.ship(&fixture.source);
+    application.ship(&mut fixture.source);
     application.commit(FILL);
-    application.ship(&fixture.source);
+    application.ship(&mut fixture.source);
     let notes = fixture.restore().await;
     let mut copy = fixture.open(&notes).await;
     application.commit("DELETE FROM t WHERE a > 30");
     application.commit("INSERT INTO t VALUES (1, 2)");
-    fixture.source.0.lock().push(application.history.squashed(Level::One, 2, 4));
+    fixture.source.objects.push(application.history.squashed(Level::One, 2, 4));
     // The copy does not begin again from here.
-    fixture.source.0.lock()[0].1 = Bytes::from_static(b"unreadable");
+    fixture.source.objects[0].1 = Bytes::from_static(b"unreadable");
     assert!(fixture.catch_up(&mut copy).await.unwrap());
     compare(&fixture.reader(), &copy, &application);
 }
 
 #[tokio::test]
 async fn a_copy_with_a_history_that_the_cluster_has_lost_is_replaced() {
-    let fixture = Fixture::new();
+    let mut fixture = Fixture::new();
     let mut lost = fixture.application("lost.db", 1, &format!("CREATE TABLE t (a, b); {FILL}"));
-    lost.ship(&fixture.source);
+    lost.ship(&mut fixture.source);
     lost.connection.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)").unwrap();
     let path = fixture.directory.path().join("kept.db");
     std::fs::copy(fixture.directory.path().join("lost.db"), &path).unwrap();
@@ -334,12 +298,12 @@ async fn a_copy_with_a_history_that_the_cluster_has_lost_is_replaced() {
     let mut kept = Application { connection: Connection::open(path).unwrap(), history };
 
     lost.commit("UPDATE t SET b = 0 WHERE a = 50");
-    lost.ship(&fixture.source);
+    lost.ship(&mut fixture.source);
     let notes = fixture.restore().await;
     let mut copy = fixture.open(&notes).await;
     kept.commit("INSERT INTO t VALUES (61, 1)");
     kept.commit("INSERT INTO t VALUES (62, 2)");
-    fixture.source.0.lock()[1] = kept.history.squashed(Level::One, 2, 3);
+    fixture.source.objects[1] = kept.history.squashed(Level::One, 2, 3);
     assert!(fixture.catch_up(&mut copy).await.unwrap());
     compare(&fixture.reader(), &copy, &kept);
 }

@@ -3,6 +3,8 @@
 mod chain;
 mod prove;
 mod report;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 

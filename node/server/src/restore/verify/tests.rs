@@ -1,74 +1,31 @@
 //! Verification of objects without a restore: which are damaged, which are missing, and which states are proven.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, stream};
 use proptest::prelude::*;
-use seawall_node::restore::plan::{Goal, plan};
-use seawall_node::restore::{
-    ByteStream, FaultCause, Finding, Listing, PartRead, Progress, Reached, Report, RestoreSource, SearchScope,
-    SourceError, SourceObject, prove_chain, verify,
-};
 use seawall_proto::checksum::Checksum;
 use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::{Lineage, PageNumber, PageSize, Position, Txid};
+use seawall_proto::position::{Lineage, PageNumber, PageSize, Txid};
 use seawall_proto::segment::{SegmentEncoder, SegmentHeader, SegmentKind};
 use testkit::history::History;
 
-struct Silent;
+use crate::restore::memory_source::MemorySource;
+use crate::restore::plan::{Goal, plan};
+use crate::restore::{FaultCause, Finding, Reached, Report, RestoreSource, SearchScope, Silent, prove_chain, verify};
 
-impl Progress for Silent {
-    fn planned(&self, _: u64) {}
-    fn read(&self, _: u64) {}
-    fn warn(&self, _: &str) {}
+/// A source that has one object of each name, and reads parts of them, as a destination does.
+fn destination(objects: impl IntoIterator<Item = (ObjectName, Bytes)>) -> MemorySource {
+    let by_name: BTreeMap<String, _> = objects.into_iter().map(|object| (object.0.to_string(), object)).collect();
+    MemorySource { reads_parts: true, ..MemorySource::of(by_name.into_values()) }
 }
 
-/// Objects in memory, at a single destination.
-#[derive(Clone, Default)]
-struct Memory {
-    objects: BTreeMap<String, (ObjectName, Bytes)>,
-    head: Option<Position>,
+/// The bytes of the object with this name.
+fn bytes_of<'a>(source: &'a mut MemorySource, name: &str) -> &'a mut Bytes {
+    &mut source.objects.iter_mut().find(|(other, _)| other.to_string() == name).unwrap().1
 }
 
-impl Memory {
-    fn of(objects: impl IntoIterator<Item = (ObjectName, Bytes)>) -> Self {
-        let objects = objects.into_iter().map(|(name, bytes)| (name.to_string(), (name, bytes)));
-        Self { objects: objects.collect(), head: None }
-    }
-}
-
-impl RestoreSource for Memory {
-    fn describe(&self) -> &str {
-        "memory"
-    }
-
-    fn list(&self, _: SearchScope) -> BoxFuture<'_, Result<Listing, SourceError>> {
-        let objects = self.objects.values().map(|(name, bytes)| SourceObject {
-            origin: Arc::from("memory"),
-            route: 0,
-            name: *name,
-            size: bytes.len() as u64,
-            commit_time_ms: None,
-        });
-        let listing = Listing { objects: objects.collect(), head: self.head, ..Listing::default() };
-        async { Ok(listing) }.boxed()
-    }
-
-    fn read(&self, object: &SourceObject) -> ByteStream {
-        let bytes = self.objects[&object.name.to_string()].1.clone();
-        stream::iter([Ok(bytes)]).boxed()
-    }
-
-    fn read_part(&self, object: &SourceObject, offset: u64, length: u64) -> Option<PartRead> {
-        let bytes = self.objects[&object.name.to_string()].1.slice(offset as usize..(offset + length) as usize);
-        Some(async { Ok(bytes) }.boxed())
-    }
-}
-
-fn run(source: &Memory, deep: bool) -> Report {
+fn run(source: &MemorySource, deep: bool) -> Report {
     seawall_host::real::install();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(verify(source, deep, 4, &Silent)).unwrap()
@@ -95,12 +52,12 @@ fn all_kinds(history: &History) -> Vec<(ObjectName, Bytes)> {
 
 #[test]
 fn every_state_of_a_sound_place_is_proven() {
-    let source = Memory::of(all_kinds(&History::random(30, 3)));
+    let source = destination(all_kinds(&History::random(30, 3)));
     let report = run(&source, true);
     assert!(report.is_sound() && report.unproven.is_empty(), "{report:?}");
     // 1 to 20, 22, 24, 26 to 30.
     assert_eq!(report.states, 27);
-    let size: usize = source.objects.values().map(|(_, bytes)| bytes.len()).sum();
+    let size: usize = source.objects.iter().map(|(_, bytes)| bytes.len()).sum();
     assert_eq!(report.bytes, size as u64);
     let report = run(&source, false);
     assert!(report.is_sound(), "{report:?}");
@@ -116,39 +73,39 @@ fn a_lineage_is_proven_from_the_state_that_it_continues() {
     let (name, bytes) = next.log(1, 1);
     let difference = |txid| (ObjectName { base: Some((Lineage(1), Txid(txid))), ..name }, bytes.clone());
     let objects = |txid| vec![first.log(11, 20), difference(txid), next.log(2, 4), first.snapshot(10)];
-    let report = run(&Memory::of(objects(15)), true);
+    let report = run(&destination(objects(15)), true);
     assert!(report.is_sound() && report.unproven.is_empty(), "{report:?}");
     // 10 to 20, and 1 to 4.
     assert_eq!(report.states, 15);
-    assert!(run(&Memory::of(objects(15)), false).is_sound());
+    assert!(run(&destination(objects(15)), false).is_sound());
 
-    let report = run(&Memory::of(objects(15).into_iter().take(3)), true);
+    let report = run(&destination(objects(15).into_iter().take(3)), true);
     assert_eq!((report.damaged.len(), report.unproven.len()), (0, 3), "{report:?}");
     // Its name says that it continues another state.
     let wrong = difference(20).0.to_string();
-    assert_eq!(names(&run(&Memory::of(objects(20)), false).damaged), [wrong.as_str()]);
-    assert_eq!(names(&run(&Memory::of(objects(20)), true).damaged), [wrong.as_str()]);
+    assert_eq!(names(&run(&destination(objects(20)), false).damaged), [wrong.as_str()]);
+    assert_eq!(names(&run(&destination(objects(20)), true).damaged), [wrong.as_str()]);
 }
 
 #[test]
 fn each_damaged_object_is_named() {
     let history = History::random(30, 3);
-    let whole = Memory::of(all_kinds(&history));
-    for name in whole.objects.keys() {
+    let whole = destination(all_kinds(&history));
+    for name in &whole.objects.iter().map(|(name, _)| name.to_string()).collect::<Vec<_>>() {
         let mut source = whole.clone();
-        let bytes = &mut source.objects.get_mut(name).unwrap().1;
+        let bytes = bytes_of(&mut source, name);
         let mut rotten = bytes.to_vec();
         rotten[bytes.len() / 3] ^= 4;
         *bytes = rotten.into();
         let report = run(&source, true);
         assert_eq!(names(&report.damaged), [name.as_str()], "{report:?}");
-        let bytes = &mut source.objects.get_mut(name).unwrap().1;
+        let bytes = bytes_of(&mut source, name);
         *bytes = bytes.slice(..bytes.len() - 1);
         assert_eq!(names(&run(&source, true).damaged), [name.as_str()]);
         assert_eq!(names(&run(&source, false).damaged), [name.as_str()]);
         // The object contains a segment of another history.
         let (other, content) = history.log(3, 4);
-        source.objects.get_mut(name).unwrap().1 = content;
+        *bytes_of(&mut source, name) = content;
         assert_ne!(other.to_string(), *name);
         assert_eq!(names(&run(&source, true).damaged), [name.as_str()]);
         assert_eq!(names(&run(&source, false).damaged), [name.as_str()]);
@@ -178,7 +135,7 @@ fn lying(history: &History, txid: u64) -> (ObjectName, Bytes) {
 #[test]
 fn pages_that_do_not_give_the_stated_checksum_are_found_by_reading_them() {
     let history = History::random(12, 5);
-    let source = Memory::of([
+    let source = destination([
         history.log(1, 5),
         lying(&history, 6),
         history.log(7, 9),
@@ -195,7 +152,7 @@ fn pages_that_do_not_give_the_stated_checksum_are_found_by_reading_them() {
 #[test]
 fn objects_that_contradict_each_other_are_found_by_their_ends() {
     let (history, other) = (History::random(12, 5), History::random(12, 6));
-    let report = run(&Memory::of([history.log(1, 6), other.log(7, 12)]), false);
+    let report = run(&destination([history.log(1, 6), other.log(7, 12)]), false);
     assert_eq!(report.damaged.len(), 1, "{report:?}");
     assert!(report.damaged[0].cause.contains("txid 6"), "{report:?}");
 }
@@ -203,7 +160,7 @@ fn objects_that_contradict_each_other_are_found_by_their_ends() {
 #[test]
 fn a_newest_state_that_nothing_leads_to_is_told() {
     let history = History::random(12, 5);
-    let mut source = Memory::of([history.log(1, 10)]);
+    let mut source = destination([history.log(1, 10)]);
     source.head = Some(history.position(12));
     for deep in [false, true] {
         let report = run(&source, deep);
@@ -213,12 +170,12 @@ fn a_newest_state_that_nothing_leads_to_is_told() {
     source.head = Some(history.position(10));
     assert!(run(&source, true).is_sound());
     // Without a cluster, the names of the objects say which state is the newest.
-    let report = run(&Memory::of([history.log(1, 4), history.log(6, 12)]), false);
+    let report = run(&destination([history.log(1, 4), history.log(6, 12)]), false);
     assert_eq!(report.unreachable, Some((Lineage(1), Txid(12))));
 }
 
 /// Goes to `txid` like a restore. Returns the result, or which object is at fault.
-fn arrive(source: &Memory, txid: u64, known: Option<Checksum>) -> Result<Reached, String> {
+fn arrive(source: &MemorySource, txid: u64, known: Option<Checksum>) -> Result<Reached, String> {
     seawall_host::real::install();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
@@ -238,21 +195,21 @@ fn arrive(source: &Memory, txid: u64, known: Option<Checksum>) -> Result<Reached
 #[test]
 fn a_chain_breaks_at_the_damaged_object_and_at_what_the_cluster_knows_better() {
     let history = History::random(20, 5);
-    let whole = Memory::of([history.log(1, 9), history.snapshot(7), history.log(10, 20)]);
+    let whole = destination([history.log(1, 9), history.snapshot(7), history.log(10, 20)]);
     let reached = arrive(&whole, 15, Some(history.position(15).checksum)).unwrap();
     assert_eq!((reached.position, reached.whole.len()), (history.position(15), 3));
     let last = history.log(10, 20).0.to_string();
     assert_eq!(arrive(&whole, 15, Some(history.position(14).checksum)), Err(last.clone()));
-    for name in whole.objects.keys() {
+    for name in &whole.objects.iter().map(|(name, _)| name.to_string()).collect::<Vec<_>>() {
         let mut source = whole.clone();
-        let bytes = &mut source.objects.get_mut(name).unwrap().1;
+        let bytes = bytes_of(&mut source, name);
         let mut rotten = bytes.to_vec();
         rotten[bytes.len() / 2] ^= 16;
         *bytes = rotten.into();
         assert_eq!(arrive(&source, 15, None), Err(name.clone()));
     }
     // The segment itself is intact. Only its pages reveal the error.
-    let lies = Memory::of([history.log(1, 5), lying(&history, 6), history.log(7, 9)]);
+    let lies = destination([history.log(1, 5), lying(&history, 6), history.log(7, 9)]);
     assert_eq!(arrive(&lies, 8, None), Err(history.log(6, 6).0.to_string()));
 }
 
@@ -292,7 +249,7 @@ proptest! {
         });
         let mut objects: Vec<_> = objects.collect();
         objects.push(history.log(1, 4));
-        let source = Memory::of(objects);
+        let source = destination(objects);
         let report = run(&source, true);
         prop_assert!(report.damaged.is_empty(), "{:?}", report.damaged);
         let states: u64 = report.history.lineages[0].runs.iter().map(|timed| timed.run.states).sum();

@@ -1,70 +1,21 @@
 //! Restores from objects: the resulting states, and the effect of damaged, missing and forged objects.
+#![expect(clippy::disallowed_methods, reason = "tests look at the real files")]
 
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
 use proptest::prelude::*;
 use seawall_host::time::UnixMillis;
-use seawall_node::restore::{
-    ByteStream, IntegrityCheck, Listing, Outcome, Progress, RestoreError, RestoreOptions, RestoreSource, Restored,
-    SearchScope, SourceError, SourceObject, TargetError, When, restore,
-};
 use seawall_proto::object_name::{Level, ObjectName};
 use seawall_proto::position::{Lineage, Position, Txid};
 use testkit::history::{EPOCH, History};
 
-/// Objects in memory.
-#[derive(Default)]
-struct Objects {
-    /// Objects that a normal listing finds. The others are found only by a wide one.
-    narrow: Vec<(ObjectName, Bytes)>,
-    wide: Vec<(ObjectName, Bytes)>,
-    /// Objects that are listed, but cannot be read.
-    missing: Vec<ObjectName>,
-    head: Option<Position>,
-    /// The head at the time of a wide listing, if it has changed.
-    wide_head: Option<Position>,
-    read: Mutex<Vec<ObjectName>>,
-}
-
-impl RestoreSource for Objects {
-    fn describe(&self) -> &str {
-        "memory"
-    }
-
-    fn list(&self, breadth: SearchScope) -> BoxFuture<'_, Result<Listing, SourceError>> {
-        let moved = self.wide_head.filter(|_| breadth == SearchScope::Wide);
-        let mut listing = Listing { head: moved.or(self.head), ..Listing::default() };
-        let wide = if breadth == SearchScope::Wide { &self.wide[..] } else { &[] };
-        for (route, (name, bytes)) in self.narrow.iter().chain(wide).enumerate() {
-            listing.objects.push(SourceObject {
-                origin: Arc::from("memory"),
-                route: route as u32,
-                name: *name,
-                size: bytes.len() as u64,
-                commit_time_ms: None,
-            });
-        }
-        async { Ok(listing) }.boxed()
-    }
-
-    fn read(&self, object: &SourceObject) -> ByteStream {
-        self.read.lock().push(object.name);
-        let (name, bytes) = self.narrow.iter().chain(&self.wide).nth(object.route as usize).unwrap();
-        if self.missing.contains(name) {
-            let (origin, object) = ("memory".to_owned(), name.to_string());
-            let error = SourceError::Object { origin, object, cause: "it does not exist".to_owned() };
-            return stream::iter([Err(error)]).boxed();
-        }
-        let pieces: Vec<_> = bytes.chunks(1000).map(|piece| Ok(Bytes::copy_from_slice(piece))).collect();
-        stream::iter(pieces).boxed()
-    }
-}
+use crate::restore::memory_source::MemorySource;
+use crate::restore::{
+    IntegrityCheck, Outcome, Progress, RestoreError, RestoreOptions, Restored, TargetError, When, restore,
+};
 
 #[derive(Default)]
 struct Warnings(Mutex<Vec<String>>);
@@ -92,13 +43,17 @@ impl Fixture {
         self.directory.path().join("restored.db")
     }
 
-    async fn run(&self, source: &Objects, change: impl FnOnce(&mut RestoreOptions)) -> Result<Outcome, RestoreError> {
+    async fn run(
+        &self,
+        source: &MemorySource,
+        change: impl FnOnce(&mut RestoreOptions),
+    ) -> Result<Outcome, RestoreError> {
         let mut options = RestoreOptions::new(self.output());
         change(&mut options);
         restore(source, &options, &self.warnings).await
     }
 
-    async fn restored(&self, source: &Objects, change: impl FnOnce(&mut RestoreOptions)) -> Restored {
+    async fn restored(&self, source: &MemorySource, change: impl FnOnce(&mut RestoreOptions)) -> Restored {
         match self.run(source, change).await.unwrap() {
             Outcome::Restored(restored) => restored,
             other => panic!("{other:?}"),
@@ -137,8 +92,8 @@ fn damage(object: (ObjectName, Bytes)) -> (ObjectName, Bytes) {
 #[tokio::test]
 async fn every_txid_restores_to_exactly_its_state() {
     let history = History::random(40, 1);
-    let source = Objects {
-        narrow: vec![
+    let source = MemorySource {
+        objects: vec![
             history.log(1, 7),
             history.snapshot(10),
             history.log(6, 20),
@@ -147,7 +102,7 @@ async fn every_txid_restores_to_exactly_its_state() {
             history.log(21, 33),
             history.log(34, 40),
         ],
-        ..Objects::default()
+        ..MemorySource::default()
     };
     for txid in 1..=40 {
         let fixture = Fixture::new();
@@ -167,9 +122,9 @@ async fn every_txid_restores_to_exactly_its_state() {
 #[tokio::test]
 async fn a_time_restores_the_last_commit_at_or_before_it() {
     let history = History::random(30, 2);
-    let source = Objects {
-        narrow: vec![history.snapshot(5), history.log(6, 12), history.log(10, 19), history.log(20, 30)],
-        ..Objects::default()
+    let source = MemorySource {
+        objects: vec![history.snapshot(5), history.log(6, 12), history.log(10, 19), history.log(20, 30)],
+        ..MemorySource::default()
     };
     for (millis, expected) in
         [(5_000, 5), (5_999, 5), (6_000, 6), (12_500, 12), (19_999, 19), (20_000, 20), (99_000, 30)]
@@ -188,10 +143,10 @@ async fn a_time_restores_the_last_commit_at_or_before_it() {
 #[tokio::test]
 async fn a_time_is_never_taken_for_an_earlier_one_because_of_damage() {
     let history = History::random(30, 20);
-    let mut source = Objects {
-        narrow: vec![history.log(1, 10), history.log(11, 20), history.log(21, 30)],
+    let mut source = MemorySource {
+        objects: vec![history.log(1, 10), history.log(11, 20), history.log(21, 30)],
         missing: vec![history.name(Level::Log, 11, 20)],
-        ..Objects::default()
+        ..MemorySource::default()
     };
     let at = |millis| move |options: &mut RestoreOptions| options.when = When::Time(UnixMillis(EPOCH + millis));
     let fixture = Fixture::new();
@@ -208,13 +163,13 @@ async fn a_time_is_never_taken_for_an_earlier_one_because_of_damage() {
 #[tokio::test]
 async fn the_newest_state_is_followed_when_the_source_moves_on_with_it() {
     let history = History::random(25, 21);
-    let source = Objects {
-        narrow: vec![history.snapshot(10), history.log(11, 20)],
+    let source = MemorySource {
+        objects: vec![history.snapshot(10), history.log(11, 20)],
         wide: vec![history.snapshot(23), history.log(24, 25)],
         missing: vec![history.name(Level::Log, 11, 20)],
         head: Some(history.position(20)),
         wide_head: Some(history.position(25)),
-        ..Objects::default()
+        ..MemorySource::default()
     };
     assert_eq!(Fixture::new().restored(&source, |_| {}).await.position, history.position(25));
 }
@@ -227,7 +182,7 @@ async fn a_time_crosses_lineages_and_a_txid_means_the_newest() {
     for state in &mut new.states {
         state.time += 100_000;
     }
-    let source = Objects { narrow: vec![old.log(1, 6), new.log(1, 9)], ..Objects::default() };
+    let source = MemorySource::of([old.log(1, 6), new.log(1, 9)]);
     for (millis, expected) in [(6_500, old.position(6)), (100_500, old.position(6)), (101_000, new.position(1))] {
         let when = When::Time(UnixMillis(EPOCH + millis));
         let restored = Fixture::new().restored(&source, |options| options.when = when).await;
@@ -245,8 +200,7 @@ async fn a_changed_page_size_is_followed() {
     history.change_page_size(2048, 3);
     history.commit(&[2, 4], 4, 9);
     history.change_page_size(1024, 30);
-    let source =
-        Objects { narrow: vec![history.log(1, 8), history.log(9, 10), history.log(11, 11)], ..Objects::default() };
+    let source = MemorySource::of([history.log(1, 8), history.log(9, 10), history.log(11, 11)]);
     for txid in [8, 9, 10, 11] {
         let fixture = Fixture::new();
         fixture.restored(&source, |options| options.when = When::Txid(Txid(txid))).await;
@@ -258,10 +212,10 @@ async fn a_changed_page_size_is_followed() {
 async fn a_damaged_object_falls_over_to_another() {
     let history = History::random(30, 6);
     for at in 0..history.log(11, 20).1.len() {
-        let source = Objects {
-            narrow: vec![history.snapshot(10), flip(history.log(11, 20), at), history.log(21, 30)],
+        let source = MemorySource {
+            objects: vec![history.snapshot(10), flip(history.log(11, 20), at), history.log(21, 30)],
             wide: vec![history.log(8, 15), history.log(14, 26)],
-            ..Objects::default()
+            ..MemorySource::default()
         };
         let fixture = Fixture::new();
         fixture.restored(&source, |_| {}).await;
@@ -277,8 +231,8 @@ async fn a_damaged_object_falls_over_to_another() {
 #[tokio::test]
 async fn a_damaged_snapshot_falls_back_to_an_older_one() {
     let history = History::random(30, 7);
-    let narrow = vec![history.snapshot(10), history.log(11, 22), damage(history.snapshot(20)), history.log(21, 30)];
-    let source = Objects { narrow, ..Objects::default() };
+    let objects = vec![history.snapshot(10), history.log(11, 22), damage(history.snapshot(20)), history.log(21, 30)];
+    let source = MemorySource::of(objects);
     let fixture = Fixture::new();
     let restored = fixture.restored(&source, |_| {}).await;
     assert_eq!(restored.position, history.position(30));
@@ -288,13 +242,13 @@ async fn a_damaged_snapshot_falls_back_to_an_older_one() {
 #[tokio::test]
 async fn a_run_that_nothing_else_continues_is_replaced_from_the_start() {
     let history = History::random(30, 8);
-    let narrow = vec![
+    let objects = vec![
         history.snapshot(10),
         damage(history.log(11, 30)),
         history.squashed(Level::One, 6, 30),
         history.snapshot(5),
     ];
-    let source = Objects { narrow, ..Objects::default() };
+    let source = MemorySource::of(objects);
     let fixture = Fixture::new();
     fixture.restored(&source, |_| {}).await;
     assert!(read(&fixture.output()) == history.states[30].file());
@@ -303,11 +257,11 @@ async fn a_run_that_nothing_else_continues_is_replaced_from_the_start() {
 #[tokio::test]
 async fn a_missing_object_is_looked_for_again() {
     let history = History::random(20, 9);
-    let source = Objects {
-        narrow: vec![history.log(1, 10), history.log(11, 20)],
+    let source = MemorySource {
+        objects: vec![history.log(1, 10), history.log(11, 20)],
         wide: vec![history.squashed(Level::One, 11, 20)],
         missing: vec![history.name(Level::Log, 11, 20)],
-        ..Objects::default()
+        ..MemorySource::default()
     };
     let fixture = Fixture::new();
     fixture.restored(&source, |_| {}).await;
@@ -318,7 +272,7 @@ async fn a_missing_object_is_looked_for_again() {
 #[tokio::test]
 async fn nothing_is_left_behind_when_no_chain_leads_there() {
     let history = History::random(20, 10);
-    let source = Objects { narrow: vec![history.log(1, 10), damage(history.log(11, 20))], ..Objects::default() };
+    let source = MemorySource::of([history.log(1, 10), damage(history.log(11, 20))]);
     let fixture = Fixture::new();
     let error = fixture.run(&source, |_| {}).await.unwrap_err();
     assert!(matches!(error, RestoreError::NoChain { .. }), "{error}");
@@ -335,9 +289,9 @@ async fn an_object_that_lies_about_its_content_is_not_believed() {
     // Intact segments of another history, with names that fit.
     let forged_log = (history.name(Level::Log, 11, 20), other.log(11, 20).1);
     let forged_snapshot = (history.name(Level::Snapshot, 1, 15), other.snapshot(15).1);
-    let source = Objects {
-        narrow: vec![forged_snapshot, history.log(1, 10), forged_log, history.log(9, 20)],
-        ..Objects::default()
+    let source = MemorySource {
+        objects: vec![forged_snapshot, history.log(1, 10), forged_log, history.log(9, 20)],
+        ..MemorySource::default()
     };
     let fixture = Fixture::new();
     let restored = fixture.restored(&source, |_| {}).await;
@@ -349,11 +303,11 @@ async fn an_object_that_lies_about_its_content_is_not_believed() {
 async fn the_newest_state_must_be_the_one_the_source_names() {
     let history = History::random(20, 13);
     let mut source =
-        Objects { narrow: vec![history.log(1, 19)], head: Some(history.position(20)), ..Objects::default() };
+        MemorySource { objects: vec![history.log(1, 19)], head: Some(history.position(20)), ..MemorySource::default() };
     let fixture = Fixture::new();
     let error = fixture.run(&source, |_| {}).await.unwrap_err();
     assert!(matches!(error, RestoreError::BehindHead { reached: Txid(19), .. }), "{error}");
-    source.narrow.push(history.log(20, 20));
+    source.objects.push(history.log(20, 20));
     let wrong = Position { checksum: history.position(19).checksum, ..history.position(20) };
     source.head = Some(wrong);
     let error = fixture.run(&source, |_| {}).await.unwrap_err();
@@ -366,7 +320,7 @@ async fn the_newest_state_must_be_the_one_the_source_names() {
 #[tokio::test]
 async fn what_is_before_a_gap_does_not_pass_for_the_newest_state() {
     let history = History::random(20, 14);
-    let mut source = Objects { narrow: vec![history.log(1, 10), history.log(13, 20)], ..Objects::default() };
+    let mut source = MemorySource::of([history.log(1, 10), history.log(13, 20)]);
     let fixture = Fixture::new();
     let error = fixture.run(&source, |_| {}).await.unwrap_err();
     assert!(matches!(error, RestoreError::NoChain { .. }), "{error}");
@@ -382,7 +336,7 @@ async fn what_is_before_a_gap_does_not_pass_for_the_newest_state() {
 #[tokio::test]
 async fn an_existing_database_or_its_sidecars_are_not_touched() {
     let history = History::random(5, 15);
-    let source = Objects { narrow: vec![history.log(1, 5)], ..Objects::default() };
+    let source = MemorySource::of([history.log(1, 5)]);
     for suffix in ["", "-wal", "-shm", "-journal"] {
         let fixture = Fixture::new();
         let path = fixture.directory.path().join(format!("restored.db{suffix}"));
@@ -395,7 +349,7 @@ async fn an_existing_database_or_its_sidecars_are_not_touched() {
         assert!(expected, "{error}");
         assert_eq!(read(&path), b"old");
         assert_eq!(fixture.files(), [format!("restored.db{suffix}")]);
-        assert!(source.read.lock().is_empty());
+        assert_eq!(source.reads.lock().streams, 0);
     }
     let fixture = Fixture::new();
     for suffix in ["", "-wal", "-shm", "-journal"] {
@@ -415,7 +369,7 @@ async fn an_existing_database_or_its_sidecars_are_not_touched() {
 #[tokio::test]
 async fn nothing_but_a_file_is_replaced() {
     let history = History::random(5, 17);
-    let source = Objects { narrow: vec![history.log(1, 5)], ..Objects::default() };
+    let source = MemorySource::of([history.log(1, 5)]);
     let fixture = Fixture::new();
     let pipe = std::process::Command::new("mkfifo").arg(fixture.output()).status().unwrap();
     assert!(pipe.success());
@@ -430,7 +384,7 @@ async fn nothing_but_a_file_is_replaced() {
 #[tokio::test]
 async fn a_failed_forced_restore_leaves_the_old_database_whole() {
     let history = History::random(5, 16);
-    let source = Objects { narrow: vec![damage(history.log(1, 5))], ..Objects::default() };
+    let source = MemorySource::of([damage(history.log(1, 5))]);
     let fixture = Fixture::new();
     for suffix in ["", "-wal"] {
         std::fs::write(fixture.directory.path().join(format!("restored.db{suffix}")), b"old").unwrap();
@@ -444,11 +398,11 @@ async fn a_failed_forced_restore_leaves_the_old_database_whole() {
 async fn conditions_make_nothing_to_do_a_success() {
     let history = History::random(5, 17);
     let fixture = Fixture::new();
-    let empty = Objects::default();
+    let empty = MemorySource::default();
     assert!(matches!(fixture.run(&empty, |_| {}).await, Err(RestoreError::Empty(_))));
     let outcome = fixture.run(&empty, |options| options.if_replica_exists = true).await.unwrap();
     assert_eq!(outcome, Outcome::NothingToRestore);
-    let source = Objects { narrow: vec![history.log(1, 5)], ..Objects::default() };
+    let source = MemorySource::of([history.log(1, 5)]);
     let planned = fixture.run(&source, |options| options.dry_run = true).await.unwrap();
     assert!(matches!(&planned, Outcome::Planned { txid: Txid(5), objects, .. } if objects.len() == 1), "{planned:?}");
     assert_eq!(fixture.files(), [""; 0]);
@@ -489,7 +443,7 @@ async fn sqlite_finds_the_restored_database_sound_and_the_check_leaves_no_sideca
     let fixture = Fixture::new();
     let scratch = tempfile::tempdir().unwrap();
     let history = sqlite_history(scratch.path());
-    let source = Objects { narrow: vec![history.snapshot(2), history.log(3, 5)], ..Objects::default() };
+    let source = MemorySource::of([history.snapshot(2), history.log(3, 5)]);
     for check in [IntegrityCheck::Quick, IntegrityCheck::Full] {
         fixture.restored(&source, |options| options.integrity_check = check).await;
         assert_eq!(fixture.files(), ["restored.db"]);
@@ -503,7 +457,7 @@ async fn sqlite_finds_the_restored_database_sound_and_the_check_leaves_no_sideca
 
     // SQLite did not write these pages. Their checksums are correct, but SQLite must report errors.
     let nonsense = History::random(5, 18);
-    let source = Objects { narrow: vec![nonsense.log(1, 5)], ..Objects::default() };
+    let source = MemorySource::of([nonsense.log(1, 5)]);
     let fixture = Fixture::new();
     let check = |options: &mut RestoreOptions| options.integrity_check = IntegrityCheck::Full;
     let error = fixture.run(&source, check).await.unwrap_err();
@@ -532,7 +486,7 @@ async fn force_refuses_while_another_process_has_the_database_open() {
     std::io::BufRead::read_line(&mut std::io::BufReader::new(other.stdout.as_mut().unwrap()), &mut line).unwrap();
     assert_eq!(line, "open\n");
     let history = History::random(5, 19);
-    let source = Objects { narrow: vec![history.log(1, 5)], ..Objects::default() };
+    let source = MemorySource::of([history.log(1, 5)]);
     let error = fixture.run(&source, |options| options.force = true).await.unwrap_err();
     assert!(matches!(error, RestoreError::Target(TargetError::InUse(_))), "{error}");
     drop(other.stdin.take());
@@ -552,7 +506,7 @@ proptest! {
         target in proptest::option::of(1..26_u64),
     ) {
         let history = History::random(25, seed);
-        let mut source = Objects::default();
+        let mut source = MemorySource::default();
         for (kind, first, more, broken) in cuts {
             let last = (first + more).min(25);
             let object = match kind {
@@ -560,9 +514,9 @@ proptest! {
                 1 => history.squashed(Level::One, first, last),
                 _ => history.log(first, last),
             };
-            source.narrow.push(if broken && seed % 2 == 0 { damage(object) } else { object });
+            source.objects.push(if broken && seed % 2 == 0 { damage(object) } else { object });
         }
-        let newest = source.narrow.iter().map(|(name, _)| name.last.0).max().unwrap();
+        let newest = source.objects.iter().map(|(name, _)| name.last.0).max().unwrap();
         let fixture = Fixture::new();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let when = target.map_or(When::Newest, |txid| When::Txid(Txid(txid)));
