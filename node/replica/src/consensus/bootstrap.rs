@@ -24,6 +24,8 @@ enum Decision {
     Begin(BTreeMap<u64, Member>),
     /// Wait, for this reason.
     Wait(String),
+    /// The same, but data was lost or the configuration is wrong.
+    Warn(String),
 }
 
 /// Brings an empty node into its cluster, and returns once it is a member.
@@ -38,9 +40,16 @@ pub(super) async fn run(
     while is_empty(&live) {
         let answers = ask_all(&identity, &network, &nodes).await;
         match decide(&identity, &nodes, &answers, follows_lists) {
-            Decision::Wait(problem) => live.set_problem(Some(problem)),
+            Decision::Wait(problem) if live.set_problem(Some(&problem)) => tracing::info!("{problem}"),
+            Decision::Warn(problem) if live.set_problem(Some(&problem)) => tracing::warn!("{problem}"),
+            Decision::Wait(_) | Decision::Warn(_) => {}
             Decision::Begin(members) => {
-                live.set_problem(begin(&raft, &identity, &live, &network, members).await.err());
+                let problem = begin(&raft, &identity, &live, &network, members).await.err();
+                if live.set_problem(problem.as_deref())
+                    && let Some(problem) = problem
+                {
+                    tracing::info!("{problem}");
+                }
             }
         }
         time::sleep(random::jitter(POLL_INTERVAL)).await;
@@ -97,7 +106,7 @@ fn decide(
             }
         };
         if answer.configured_id != id || answer.raft_id == identity.raft_id() {
-            return Decision::Wait(format!(
+            return Decision::Warn(format!(
                 "node {} answers at the address of node {id}: correct the list of nodes",
                 answer.configured_id
             ));
@@ -105,26 +114,27 @@ fn decide(
         if !answer.empty {
             let address = listed.get(&own).copied().unwrap_or("ADDRESS");
             let here = answer.members.iter().find(|member| member.configured_id == own);
-            return Decision::Wait(match here {
-                Some(member) if member.raft_id == identity.raft_id() => "waiting for the leader".to_owned(),
-                Some(_) if follows_lists => emptied_machine(answer.members.len(), answers),
-                None if follows_lists => "waiting for the cluster to add this machine".to_owned(),
-                Some(_) => format!(
+            let waits_for = |what: &str| Decision::Wait(format!("waiting for {what}"));
+            return match here {
+                Some(member) if member.raft_id == identity.raft_id() => waits_for("the leader"),
+                Some(_) if follows_lists => Decision::Warn(emptied_machine(answer.members.len(), answers)),
+                None if follows_lists => waits_for("the cluster to add this machine"),
+                Some(_) => Decision::Warn(format!(
                     "this data directory is empty, but node {own} joined the cluster with another one: bring \
                      that directory back, or replace the node with this one (`seawall cluster replace-node {own} \
                      --with {own} {address}`)"
-                ),
+                )),
                 // That node is still joining.
-                None if answer.members.is_empty() => "waiting for the leader".to_owned(),
-                None => format!(
+                None if answer.members.is_empty() => waits_for("the leader"),
+                None => Decision::Wait(format!(
                     "the cluster has started without node {own}: add it (`seawall cluster add-node {own} {address}`)"
-                ),
-            });
+                )),
+            };
         }
         let theirs: BTreeMap<u64, &str> =
             answer.members.iter().map(|member| (member.configured_id, member.address.as_str())).collect();
         if theirs != listed {
-            return Decision::Wait(format!("node {id} has a different list of nodes: make the lists identical"));
+            return Decision::Warn(format!("node {id} has a different list of nodes: make the lists identical"));
         }
         members.extend([member(answer.raft_id, id, answer.witness)]);
     }
@@ -140,7 +150,7 @@ fn decide(
         .map(|member| format!("node {}", member.configured_id))
         .collect();
     if witnesses.len() > 1 || witnesses.len() == members.len() {
-        return Decision::Wait(format!(
+        return Decision::Warn(format!(
             "`witness: true` is set on {}: a cluster has one witness at most, and needs other nodes that keep the \
              databases",
             witnesses.join(" and ")

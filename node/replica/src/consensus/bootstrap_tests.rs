@@ -30,7 +30,7 @@ fn decide_with(own: u64, change: impl Fn(&mut BTreeMap<u64, Result<v1::IdentifyR
 }
 
 fn waits_because(decision: &Decision, words: &str) {
-    assert!(matches!(decision, Decision::Wait(why) if why.contains(words)), "{decision:?}");
+    assert!(matches!(decision, Decision::Wait(why) | Decision::Warn(why) if why.contains(words)), "{decision:?}");
 }
 
 #[test]

@@ -228,17 +228,16 @@ impl LiveState {
         }
     }
 
-    /// Records why this node does not work yet.
-    pub(super) fn set_problem(&self, problem: Option<String>) {
+    /// Records why this node does not work yet. Returns whether that is news.
+    pub(super) fn set_problem(&self, problem: Option<&str>) -> bool {
         let mut inner = self.lock();
-        if inner.problem != problem && inner.dismissed.is_none() {
-            if let Some(problem) = &problem {
-                tracing::info!("{problem}");
-            }
-            inner.problem = problem;
+        let is_news = inner.problem.as_deref() != problem && inner.dismissed.is_none();
+        if is_news {
+            inner.problem = problem.map(str::to_owned);
             drop(inner);
             self.wake_all();
         }
+        is_news
     }
 
     /// Records that this node, with the id `node`, is no longer a member.
