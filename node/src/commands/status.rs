@@ -206,10 +206,7 @@ fn node_rows(status: &StatusView) -> Vec<Vec<String>> {
     let rows = status.nodes.iter().map(|node| {
         let free =
             if node.reachable { indicatif::BinaryBytes(node.disk_free_bytes).to_string() } else { "-".to_owned() };
-        // A node that has lost its majority may still believe that it leads.
-        let role =
-            if node.role == "leader" && status.leader != Some(node.id) { "ex-leader" } else { node.role.as_str() };
-        let mut cells = row(&[&node.id, &node.address, &role, &node.term, &node.applied, &free]);
+        let mut cells = row(&[&node.id, &node.address, &node.role, &node.term, &node.applied, &free]);
         if has_details {
             cells.extend(HoldingsView::cells(node.holdings.as_ref()));
         }
@@ -390,7 +387,6 @@ mod tests {
         status.attention = vec!["no majority".to_owned()];
         let text = show(&status).join("\n");
         assert!(text.starts_with("cluster prod, leader none\nPROBLEM: no majority\n"), "{text}");
-        assert!(text.contains("127.0.0.1:7400  ex-leader"), "{text}");
         assert!(
             text.contains(
                 "app       local        healthy  8          1 (0.2 s)  3.00 MiB  2023-11-14T22:13:20.123Z  -"

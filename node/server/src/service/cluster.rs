@@ -287,6 +287,9 @@ fn merge(
     // Without a majority, nobody leads, whatever a node believes.
     let leader = leader.filter(|_| reachable >= needed);
     own.leader = leader.unwrap_or_default();
+    for deposed in own.nodes.iter_mut().filter(|node| node.role == "leader" && Some(node.id) != leader) {
+        "ex-leader".clone_into(&mut deposed.role);
+    }
     // A leader reports a problem of its own: it refuses appends for lack of space.
     let mut refused = std::mem::take(&mut own.problem);
     let unformed = if leader.is_none() { std::mem::take(&mut refused) } else { String::new() };
@@ -413,6 +416,7 @@ mod tests {
         let alone = merge(&layout(), view(1, "candidate", 7, "own"), vec![(2, None), (3, None)]);
         assert_eq!(alone.leader, 0);
         let left = merge(&layout(), view(1, "leader", 7, "own"), vec![(2, None), (3, None)]);
+        assert_eq!(left.nodes[0].role, "ex-leader");
         assert_eq!((left.leader, left.problem), (0, alone.problem.clone()));
         assert!(alone.problem.contains("1 of 3 nodes answer and 2 are needed"), "{}", alone.problem);
         assert!(alone.problem.contains("node 2 or 3"), "{}", alone.problem);
