@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use seawall_host::time;
 use seawall_proto::database_name::DatabaseName;
-use seawall_server::restore::{LocationUrl, RestoreSource, SourceUrl, find_databases, shell_word};
+use seawall_server::restore::{InvalidSource, LocationUrl, RestoreSource, SourceUrl, find_databases, shell_word};
 
 use super::client_args::ClientArgs;
 use super::destination_args::DestinationArgs;
@@ -50,8 +50,7 @@ impl SourceArgs {
         }
         let mut urls = Vec::new();
         for text in &self.sources {
-            let SourceUrl { location, database } =
-                text.parse().map_err(|error| CommandError::usage(format!("{error}")))?;
+            let SourceUrl { location, database } = text.parse().map_err(|error| self.invalid(text, &error))?;
             let first = wanted.get_or_insert_with(|| database.clone());
             if *first != database {
                 let problem =
@@ -63,6 +62,15 @@ impl SourceArgs {
         let database = wanted.ok_or_else(|| CommandError::usage("a SOURCE is needed, or --config with --database"))?;
         let locations = self.open_all(&urls).await?;
         Ok((database.clone(), source_of(&locations, &database)))
+    }
+
+    /// The error for a `text` that is no source. It may be a place that has some.
+    fn invalid(&self, text: &str, error: &InvalidSource) -> CommandError {
+        if text.parse::<LocationUrl>().is_err() {
+            return CommandError::usage(error.to_string());
+        }
+        let arguments = self.destinations.command_line(text.trim_end_matches('/'));
+        CommandError::usage(format!("{error}. `seawall databases {arguments}` lists what is there"))
     }
 
     /// Opens the given places, with all of their databases.

@@ -6,8 +6,6 @@ use std::str::FromStr;
 use seawall_host::net::Address;
 use seawall_proto::database_name::DatabaseName;
 
-use super::shell::shell_word;
-
 /// Where databases are to be restored from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LocationUrl {
@@ -62,11 +60,7 @@ impl FromStr for SourceUrl {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let Parts { scheme, path, query } = take_apart(text).map_err(InvalidSource)?;
-        let none = || {
-            let text = text.trim_end_matches('/');
-            let word = shell_word(text);
-            InvalidSource(format!("`{text}` names no database (`seawall databases {word}` lists those that are there)"))
-        };
+        let none = || InvalidSource(format!("`{}` names no database", text.trim_end_matches('/')));
         let split = if scheme == "seawall" { split_nodes(&path) } else { path.rsplit_once('/') };
         let (root, database) = split.filter(|(_, database)| !database.is_empty()).ok_or_else(none)?;
         let database = database.parse().map_err(|error| InvalidSource(format!("{error}")))?;
