@@ -1,10 +1,9 @@
 //! Notices that destinations have a newer state than this machine, before an application starts with the old one.
 
-use std::pin::pin;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use seawall_host::time;
+use seawall_host::time::Instant;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Lineage, Txid};
 use seawall_replica::consensus::Replica;
@@ -16,7 +15,7 @@ use super::error::CommandError;
 use super::restore_sources::BackupLocation;
 use crate::config::RunConfig;
 
-/// A destination that takes longer does not delay the application any more. The first upload finds its fence.
+/// A destination that takes longer to show its fences does not delay the application any more. The first upload finds its fence.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
 const LOOKS_AT_ONCE: usize = 16;
 
@@ -27,17 +26,35 @@ pub(super) async fn refuse_replaced(config: &RunConfig, node: &Node) -> Result<(
         config.agent.databases.iter().any(|listed| listed.name == *name)
             || config.agent.searches.iter().any(|search| search.may_find(name))
     };
-    let looks = stream::iter(node.replica().databases().into_iter().filter(is_ours))
-        .map(|name| async move { successor.replaced_by(&name).await.map(|by| (name, by)) })
-        .buffer_unordered(LOOKS_AT_ONCE)
-        .filter_map(std::future::ready);
-    let Ok(Some((name, by))) = time::timeout(LOOK_TIMEOUT, pin!(looks).next()).await else { return Ok(()) };
-    Err(CommandError::failure(format!(
+    let deadline = Instant::now() + LOOK_TIMEOUT;
+    let mut looks = stream::iter(node.replica().databases().into_iter().filter(is_ours))
+        .map(|name| async move { (successor.replaced_by(&name, deadline).await, name) })
+        .buffer_unordered(LOOKS_AT_ONCE);
+    let mut silent = None;
+    while let Some((answer, name)) = looks.next().await {
+        match answer {
+            Ok(Some(by)) => return Err(out_of_date(config, &name, &by)),
+            Ok(None) => {}
+            Err(cause) => silent = silent.or(Some((name, cause))),
+        }
+    }
+    if let Some((database, cause)) = silent {
+        tracing::warn!(
+            %database, cause,
+            "starting the application, although it is not certain that no other machine has taken over: the first \
+             upload will tell"
+        );
+    }
+    Ok(())
+}
+
+fn out_of_date(config: &RunConfig, name: &DatabaseName, by: &str) -> CommandError {
+    CommandError::failure(format!(
         "the application was not started, because `{name}` is out of date here: {by}, and has committed since. To \
          continue with the newest state, delete the database and {directory}. To keep this copy instead, stop the other \
          machine, and delete only {directory}",
         directory = config.node.data_dir.display()
-    )))
+    ))
 }
 
 /// If the cluster was recovered from a node that lacked the last commits of a database, and nothing was shipped since:

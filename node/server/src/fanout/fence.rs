@@ -7,25 +7,18 @@
 //!
 //! A copied data directory is the same cluster, at another place. When it starts there, it sets a fence, too.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
 use futures::future::join_all;
-use futures::stream::FuturesUnordered;
 use prost::Message;
 use seawall_destination::{Destination, DestinationError, NamedDestination};
 use seawall_host::time::{self, UnixMillis};
-use seawall_proto::checksum::Checksum;
 use seawall_proto::cluster_uuid;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::{FENCES, fence_name, number_of_fence, origin_name};
 use seawall_proto::position::Lineage;
 use seawall_proto::v1;
-
-use super::{CommittedLog, Destinations, FanoutOptions};
-use crate::restore::{DestinationSource, RestoreSource, SearchScope, When, last_object};
 
 /// Size limit of a fence, in bytes.
 const MAX_FENCE_BYTES: u64 = 4 << 10;
@@ -33,64 +26,6 @@ const MAX_FENCE_BYTES: u64 = 4 << 10;
 const ATTEMPTS: usize = 20;
 /// How long a destination may take to store a fence before a restore continues without it.
 const SET_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Tells the clusters that have written databases to the destinations so far that this cluster takes over.
-#[derive(Clone)]
-pub struct Successor {
-    /// None if the cluster uses no fences.
-    destinations: Option<Destinations>,
-    log: Arc<dyn CommittedLog>,
-    place: u64,
-}
-
-impl Successor {
-    pub(super) fn new(options: &FanoutOptions, destinations: Destinations, log: Arc<dyn CommittedLog>) -> Self {
-        Self { destinations: options.fences.then_some(destinations), log, place: options.place }
-    }
-
-    /// Takes a database over. Call this before reading its newest state, which then includes everything that the
-    /// previous cluster has reported as uploaded. `holder` tells people who took over.
-    ///
-    /// Returns whether this worked at every destination; `None` if there is nothing to take over, because this cluster
-    /// already has the database, or if it uses no fences.
-    pub async fn take_over(&self, database: &DatabaseName, holder: &str) -> Option<bool> {
-        let destinations = self.destinations.as_ref()?.list();
-        if destinations.is_empty() || self.log.database(database).is_some() {
-            return None;
-        }
-        // The previous cluster has used them. Nobody would see a fence in a directory that is not mounted.
-        destinations.iter().for_each(|named| named.destination.mark_used());
-        Some(fence_off(&destinations, database, (&self.log.cluster_uuid(), self.place), holder).await)
-    }
-
-    /// Who has taken a database over from this cluster and written to it since, and at which URL. `None` if nobody has,
-    /// as far as the destinations answer.
-    pub async fn replaced_by(&self, database: &DatabaseName) -> Option<String> {
-        let (destinations, own) = (self.destinations.as_ref()?.list(), self.log.cluster_uuid());
-        let head = self.log.database(database)?.head;
-        let (own, lineage, checksum) = (&own, Lineage(head.lineage), Checksum(head.checksum));
-        let looks = destinations.iter().map(|named| async move {
-            let (_, fence) = newest(&*named.destination, database).await.ok()??;
-            if fence.cluster == *own || cluster_uuid::continues(own, &fence.cluster) {
-                return None;
-            }
-            let source = DestinationSource::new(Arc::clone(&named.destination), database.clone());
-            let listing = source.list(SearchScope::Narrow).await.ok()?;
-            let newest = last_object(&listing, listing.newest(When::Newest)?)?.name;
-            let is_other = newest.lineage != lineage && newest.checksum_after != checksum;
-            let is_replaced = is_other && listing.lineages().contains(&lineage);
-            let holder = if fence.holder.is_empty() { "another machine" } else { &fence.holder };
-            is_replaced.then(|| format!("{holder} has taken it over at {}", named.destination.url()))
-        });
-        let mut looks: FuturesUnordered<_> = looks.collect();
-        while let Some(found) = looks.next().await {
-            if found.is_some() {
-                return found;
-            }
-        }
-        None
-    }
-}
 
 /// A cluster's standing at a destination: whether another one has taken over.
 #[derive(Clone, Debug, PartialEq)]
@@ -172,7 +107,7 @@ pub(super) async fn ensure_fence(
 }
 
 /// Fences off every other cluster that writes the database to `destinations`. Returns whether that worked everywhere.
-async fn fence_off(
+pub(super) async fn fence_off(
     destinations: &[NamedDestination],
     database: &DatabaseName,
     (cluster, place): (&Bytes, u64),
@@ -234,7 +169,7 @@ async fn has_begun(
 }
 
 /// The newest fence there, and its number.
-async fn newest(
+pub(super) async fn newest(
     destination: &dyn Destination,
     database: &DatabaseName,
 ) -> Result<Option<(u64, v1::Fence)>, DestinationError> {

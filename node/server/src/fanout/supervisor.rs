@@ -18,7 +18,6 @@ use seawall_replica::state::DatabaseView;
 use tokio::sync::Semaphore;
 
 use super::destinations::{is_same, url_checksum};
-use super::fence::Successor;
 use super::lag_history::LagHistory;
 use super::metrics::show_watermark;
 use super::plan::{UploadProgress, due_while_idle, exceeds_log_share};
@@ -26,6 +25,7 @@ use super::progress::Reporter;
 use super::registry::{FanoutHandle, IdleUploader, UploadRequest, UploaderKey, UploaderRegistry};
 use super::removal::Remover;
 use super::status::UploaderState;
+use super::successor::Successor;
 use super::sweep::Sweeper;
 use super::upload_limits::{UploadLimits, probe};
 use super::uploader::Uploader;
