@@ -180,6 +180,11 @@ pub const MUTANTS: &[Mutant] = &[
         "An old copy from another host does not become the newest state",
     ),
     mutant(
+        "handovers-ignored",
+        "After the loss of a cluster, the next one does not ask the destinations which copies are out of date.",
+        "An old copy from another host does not become the newest state",
+    ),
+    mutant(
         "host-known-by-its-file-alone",
         "The leader takes a file that was replaced at the same path for a copy from another host.",
         "The cluster recovers once all faults have ended: a host that was rolled back ships nothing any more",

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use libfuzzer_sys::fuzz_target;
 use seawall_proto::database_name::DatabaseName;
+use seawall_proto::handover::Handover;
 use seawall_proto::hash_list::HashListName;
 use seawall_proto::object_name::{ObjectName, fence_name, lineage_of_origin, number_of_fence, origin_name};
 
@@ -13,6 +14,9 @@ fuzz_target!(|text: &str| {
         assert_eq!(name.to_string(), text);
     }
     if let Ok(name) = text.parse::<HashListName>() {
+        assert_eq!(name.to_string(), text);
+    }
+    if let Ok(name) = text.parse::<Handover>() {
         assert_eq!(name.to_string(), text);
     }
     if let Some(lineage) = lineage_of_origin(text) {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use seawall_agent::{AgentConfig, DatabaseConfig, Placement};
+use seawall_agent::DatabaseConfig;
 
 use super::hosts::any_host;
 use super::{draw, strike, wait};
@@ -56,17 +56,11 @@ async fn elsewhere(stage: &Stage, host: &Host) -> Result<(), SourceError> {
         host.kill_agent();
         host.kill_rival();
     }
-    let copy = DatabaseConfig { path, name, take_over: draw(|random| random.chance(0.7)), new_lineage: false };
-    let sizes = stage.configuration.agent_sizes.clone();
-    let cluster = stage.cluster.addresses();
-    stage.foreign_host.start_agent(AgentConfig {
-        cluster,
-        socket: None,
-        databases: vec![copy],
-        searches: Vec::new(),
-        sizes,
-        credentials: None,
-        placement: Placement::Apart,
+    stage.ship_elsewhere(DatabaseConfig {
+        path,
+        name,
+        take_over: draw(|random| random.chance(0.7)),
+        new_lineage: false,
     });
     wait(500..8_000).await;
     if alone {

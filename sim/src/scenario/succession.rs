@@ -1,13 +1,17 @@
 //! Clusters that follow each other at the same destinations. Each is lost as a whole, and the next one starts with the
 //! same configuration and databases.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use seawall_agent::DatabaseConfig;
 use seawall_host::task::spawn_owned;
-use seawall_host::time;
+use seawall_host::{local, time};
+use seawall_proto::FILE_NOTE;
 
 use super::conclusion;
+use super::finale;
 use super::legacy::Legacy;
 use super::positions::{self, PositionWatch};
 use super::retention_watch::RetentionWatch;
@@ -21,6 +25,10 @@ use crate::world;
 
 /// The share of runs in which two clusters follow the last one at the same time, instead of a single one.
 const SIDE_BY_SIDE: f64 = 0.3;
+/// The share of losses before which a database has moved to another host.
+const MOVED: f64 = 0.5;
+/// How much earlier than the others the agent of an old copy starts: enough for an election and a claim.
+const HEAD_START: Duration = Duration::from_secs(5);
 
 /// If the run includes it, loses the cluster and plays some that follow it. The directory holds the databases.
 pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
@@ -32,6 +40,7 @@ pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
     let (followers, side_by_side) =
         world::current().draw(Stream::Faults, |random| (random.range(1..4), random.chance(SIDE_BY_SIDE)));
     for follower in 1..=followers {
+        let old_copy = leave_a_copy_behind(&stage).await;
         legacy.take(&stage);
         lose(&stage);
         first.fault_counts.note("cluster-lost", || format!("{followers} follow it"));
@@ -43,8 +52,30 @@ pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
             Ok(next) => next,
             Err(error) => return world::current().violate("the simulator can begin a cluster", error.to_string()),
         };
-        live(stage.clone(), &legacy).await;
+        live(stage.clone(), &legacy, old_copy).await;
     }
+}
+
+/// Sometimes moves a database: another host keeps the file that the cluster has followed so far, and the application
+/// goes on with a new one. Returns the old file.
+async fn leave_a_copy_behind(stage: &Stage) -> Option<DatabaseConfig> {
+    let world = world::current();
+    let has_honest = (0..stage.cluster.buckets().len()).any(|index| !stage.is_liar(index));
+    let host = world.draw(Stream::Faults, |random| random.chance(MOVED).then(|| random.pick(&stage.hosts)))??;
+    let source = host.application.sources().first().filter(|_| has_honest)?;
+    let note = local::attribute(source.path(), FILE_NOTE)?;
+    host.kill_agent();
+    host.kill_rival();
+    stage.foreign_host.kill_agent();
+    let moved = host.application.copy_elsewhere(source).map_err(io::Error::other).and_then(|path| {
+        local::set_attribute(&path, FILE_NOTE, &note)?;
+        local::set_attribute(source.path(), FILE_NOTE, &[]).map(|()| path)
+    });
+    let path = moved.map_err(|error| world.violate("the simulator can copy a database", error.to_string())).ok()?;
+    stage.fault_counts.note("moved-before-the-loss", || format!("`{}`", source.name()));
+    host.start_agent(false);
+    finale::takes_a_fresh_write(stage).await;
+    Some(DatabaseConfig { path, name: source.name().clone(), take_over: false, new_lineage: false })
 }
 
 /// Destroys the whole cluster, and stops everything that ships to it.
@@ -54,12 +85,12 @@ pub(super) fn lose(stage: &Stage) {
         host.kill_agent();
         host.kill_rival();
     }
-    // A new cluster follows whichever copy it sees first.
+    // No destination knows of a copy that was never followed.
     stage.foreign_host.kill_agent();
 }
 
-/// The whole life of a cluster that follows others.
-async fn live(stage: Arc<Stage>, legacy: &Legacy) {
+/// The whole life of a cluster that follows others. The agent of `old_copy` is the first to reach it.
+async fn live(stage: Arc<Stage>, legacy: &Legacy, old_copy: Option<DatabaseConfig>) {
     let world = world::current();
     let (alone, life, behind) = world.draw(Stream::Faults, |random| {
         let alone = random.duration(Duration::from_secs(1)..Duration::from_secs(4));
@@ -81,6 +112,10 @@ async fn live(stage: Arc<Stage>, legacy: &Legacy) {
     for (index, node) in stage.cluster.nodes().iter().enumerate() {
         world.jump_clock(node.machine, false, behind);
         stage.cluster.launch(index);
+    }
+    if let Some(copy) = old_copy {
+        stage.ship_elsewhere(copy);
+        time::sleep(HEAD_START).await;
     }
     stage.hosts.iter().for_each(|host| host.start_agent(false));
     time::sleep(life).await;

@@ -14,6 +14,8 @@ mod roster;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use seawall_agent::{AgentConfig, DatabaseConfig, Placement};
+
 pub use administrator::{Administrator, Ended};
 pub use cluster::{Cluster, SimNode};
 pub use configuration::Configuration;
@@ -49,6 +51,19 @@ pub struct Stage {
 }
 
 impl Stage {
+    /// Starts the agent of the foreign host, with an old copy of a database.
+    pub fn ship_elsewhere(&self, copy: DatabaseConfig) {
+        self.foreign_host.start_agent(AgentConfig {
+            cluster: self.cluster.addresses(),
+            socket: None,
+            databases: vec![copy],
+            searches: Vec::new(),
+            sizes: self.configuration.agent_sizes.clone(),
+            credentials: None,
+            placement: Placement::Apart,
+        });
+    }
+
     /// Combines the parts.
     pub fn new(
         configuration: Configuration,

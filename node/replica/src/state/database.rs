@@ -65,6 +65,7 @@ impl DatabaseState {
                 agent_label: shorten(&claim.agent_label, MAX_LABEL_BYTES).to_owned(),
                 time_ms: Lineage(lineage).began_ms(),
                 reason: "the cluster did not know the database".to_owned(),
+                copy: claim.file.map_or(0, |file| file.copy),
                 ..v1::Origin::default()
             },
             ages: Ages::default(),

@@ -17,7 +17,7 @@ use seawall_replica::state::DatabaseView;
 
 use super::fence::{FenceStatus, ensure_fence, fence_of};
 use super::upload::{UploadError, unpaced};
-use super::{CommittedLog, FanoutOptions, page_hashes};
+use super::{CommittedLog, FanoutOptions, handovers, page_hashes};
 use crate::restore::plan::{Goal, plan};
 use crate::restore::{
     DestinationSource, NoSummary, SourceObject, leads_nowhere, list_names, list_segments, origin_of, show_beginner,
@@ -36,6 +36,8 @@ pub(super) struct Introduction {
     pub(super) is_useless: bool,
     /// The size of the database, in bytes, when its page hashes were last uploaded; 0 if they never were.
     pub(super) hashed_bytes: u64,
+    /// The copy of the database that the cluster follows, as far as the destination knows.
+    pub(super) copy: u64,
 }
 
 /// Has the cluster agree on the key that encrypts the names of the database's objects at encrypted destinations.
@@ -83,6 +85,7 @@ pub(super) async fn record_origin(
     }
     let names = list_names(destination, database).await?;
     let hashed_bytes = page_hashes::last_uploaded(&names, lineage);
+    let copy = handovers::recorded_copy(&names, &view);
     let listed = names.into_iter().filter_map(|(name, size)| Some((name.parse().ok()?, size)));
     let listed: Vec<(ObjectName, u64)> = listed.collect();
     let known = view.destinations.get(&named.name).filter(|known| known.lineage == lineage.0);
@@ -123,7 +126,7 @@ pub(super) async fn record_origin(
     let origin = v1::Origin { parent, fence, cluster_uuid: log.cluster_uuid(), ..view.origin };
     // If it exists already, an earlier leader created it.
     destination.create(&name, vec![Bytes::from(origin.encode_to_vec())]).await?;
-    Ok(Introduction { fence_status, is_useless, hashed_bytes })
+    Ok(Introduction { fence_status, is_useless, hashed_bytes, copy })
 }
 
 /// Warns if the newest of `others` there is the history of another file than the one that `began` now. Two databases may

@@ -65,6 +65,8 @@ pub(super) struct RecordedOrigin {
     pub(super) fence_seen: Option<Instant>,
     /// The size of the database, in bytes, when its page hashes were last uploaded there; 0 if they never were.
     pub(super) hashed_bytes: u64,
+    /// The copy of the database that the cluster follows, as far as the destination knows.
+    pub(super) copy: u64,
 }
 
 /// A request to an uploader.

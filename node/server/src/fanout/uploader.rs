@@ -1,22 +1,22 @@
 //! Uploads one database to one destination.
 
 mod merge_run;
+mod prepare;
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::select;
 use seawall_host::probe::{mutant, sometimes};
 use seawall_host::time::{self, Instant, UnixMillis};
+use seawall_proto::handover::Handover;
 use seawall_proto::object_name::Level;
 use seawall_proto::position::{Lineage, Txid};
 
 use self::merge_run::MergeRun;
 use super::attempts::Attempts;
 use super::difference::upload_difference;
-use super::fence::FenceStatus;
-use super::origin::{Introduction, leads_to, record_origin};
+use super::handovers;
 use super::page_hashes::{self, HashUpload};
 use super::plan::{Situation, Step, Taken, UploadProgress, Window, WindowLimits, decide};
 use super::registry::{IdleUploader, RecordedOrigin};
@@ -27,18 +27,14 @@ use super::uploader_context::UploaderContext;
 
 /// Records to read from the position log at a time.
 const RECORDS_AT_A_TIME: usize = 256;
-/// Fences are looked for after each upload. After a pause of this length, a single machine also does so before the next
-/// one: what it uploaded would mix with the history of a copy that was started meanwhile.
-const FENCE_AGE: Duration = Duration::from_secs(2);
-/// How long a machine that has moved waits before its first upload. If there is a copy at the old place, this is enough
-/// for the upload that it may just have begun, after which it notices the new fence.
-const MOVING_TIME: Duration = Duration::from_secs(4);
 
 /// The uploader's task.
 pub(super) struct Uploader {
     context: UploaderContext,
     progress: UploadProgress,
     recorded_origin: RecordedOrigin,
+    /// Set while the destination does not know that the cluster follows another copy, with the label of its agent.
+    handover: Option<(Handover, String)>,
     window: Window,
     /// Set if the log no longer has what follows the watermark: the head when that was noticed.
     gap: Option<Txid>,
@@ -62,6 +58,7 @@ impl Uploader {
             context,
             progress: UploadProgress::replicated(Lineage(0), None),
             recorded_origin,
+            handover: None,
             window: Window::new(Txid::NONE),
             gap: None,
             has_base: false,
@@ -88,6 +85,7 @@ impl Uploader {
             // Record a new lineage's origin as soon as possible: it does not continue what others upload from now on.
             if self.is_unknown() && self.has_begun() && !self.uploads.is_failing() {
                 self.record_origin().await;
+                continue;
             }
             let (close_to, snapshot_wanted, asked) = {
                 let mut state = self.context.target.state();
@@ -121,6 +119,7 @@ impl Uploader {
                 Step::UploadWindow | Step::Begin(..) if self.recorded_origin.lineage != self.progress.lineage => {
                     self.record_origin().await
                 }
+                Step::UploadWindow | Step::Begin(..) if self.handover.is_some() => self.record_handover().await,
                 Step::Begin(Level::Two, _) if self.gap.is_some() && !self.has_base => self.check_base().await,
                 Step::UploadWindow => self.upload_window(close_to).await,
                 Step::Begin(level, at_least) => self.begin_merge(level, at_least),
@@ -130,32 +129,6 @@ impl Uploader {
                 }
             }
         }
-    }
-
-    /// Whether a copy of this machine was started elsewhere. Looks only if nobody has looked for a while.
-    async fn is_replaced(&mut self) -> bool {
-        let RecordedOrigin { lineage, fence, fence_seen, .. } = self.recorded_origin;
-        let is_recent = fence_seen.is_some_and(|seen| seen.elapsed() < FENCE_AGE);
-        if self.context.options.place == 0 || lineage != self.progress.lineage || is_recent {
-            return false;
-        }
-        // If the destination does not answer, the upload will fail, too.
-        if self.context.check_fence(fence, lineage).await.is_ok() {
-            self.recorded_origin.fence_seen = Some(Instant::now());
-        }
-        self.context.target.state().is_replaced
-    }
-
-    /// Whether the destination has nothing of the lineage, not even its origin.
-    fn is_unknown(&self) -> bool {
-        self.progress.is_nothing() && self.recorded_origin.lineage != self.progress.lineage
-    }
-
-    /// Whether the cluster knows what the lineage continues. If the database's file has no note of that, the first
-    /// transaction shows it.
-    fn has_begun(&self) -> bool {
-        let view = self.context.log.database(&self.context.target.database);
-        view.is_some_and(|view| view.origin.parent.is_some() || view.head.txid > 0)
     }
 
     /// Reports it if nothing is left to do. A new uploader will handle later changes.
@@ -208,6 +181,8 @@ impl Uploader {
             );
             self.open_gap();
         }
+        let handover = handovers::due(&view, self.recorded_origin.copy);
+        self.handover = handover.map(|handover| (handover, view.agent_label.clone()));
         self.database_bytes = u64::from(view.head.page_count) * u64::from(view.head.page_size);
         // Whatever arrived during a long upload has been waiting since then.
         let unseen_since = if self.window.is_full() { None } else { target.state().unseen_since.take() };
@@ -227,68 +202,6 @@ impl Uploader {
             self.context.registry.fenced_off.notify_waiters();
         }
         target.publish();
-    }
-
-    /// Records at the destination where the lineage comes from.
-    async fn record_origin(&mut self) {
-        let limits = Arc::clone(&self.context.limits);
-        let Ok(turn) = limits.uploads.acquire().await else { return };
-        let target = Arc::clone(&self.context.target);
-        let lineage = self.progress.lineage;
-        match record_origin(&self.context.log, &limits.destination, &target.database, &self.context.options).await {
-            Ok(Introduction { fence_status: Some(FenceStatus::Moved(_)), .. }) => {
-                drop(turn);
-                time::sleep(MOVING_TIME).await;
-            }
-            Ok(Introduction { fence_status, is_useless, hashed_bytes }) => {
-                limits.succeeded();
-                let fence = fence_status.as_ref().map(FenceStatus::own);
-                self.recorded_origin =
-                    RecordedOrigin { lineage, fence, fence_seen: Some(Instant::now()), hashed_bytes };
-                if is_useless {
-                    self.begin_again();
-                }
-                if let Some(FenceStatus::FencedOff(by, _)) = fence_status {
-                    self.context.fenced_off(&by, lineage);
-                }
-            }
-            Err(error) => {
-                self.uploads.failed();
-                self.snapshot_attempts.failed();
-                self.failed(&error, "upload");
-                target.state().window_error = Some(error.to_string());
-            }
-        }
-    }
-
-    /// Checks that the destination still has what one object over the gap would continue: it may have lost it while it
-    /// was unavailable.
-    async fn check_base(&mut self) {
-        let limits = Arc::clone(&self.context.limits);
-        let Ok(_turn) = limits.uploads.acquire().await else { return };
-        let target = Arc::clone(&self.context.target);
-        let base = self.progress.marks.two.position(self.progress.lineage);
-        match leads_to(&*limits.destination.destination, &target.database, base).await {
-            Ok(true) => self.has_base = true,
-            Ok(false) => self.begin_again(),
-            Err(error) => {
-                self.merge_attempts.failed();
-                self.failed(&error, "merged object");
-                target.state().merge_error = Some(error.to_string());
-            }
-        }
-    }
-
-    /// The destination lacks what later objects would continue.
-    fn begin_again(&self) {
-        let target = &self.context.target;
-        tracing::warn!(
-            database = %target.database,
-            destination = target.destination,
-            "objects are missing at a destination: uploading a new snapshot"
-        );
-        sometimes("snapshot for a destination that lost what it had");
-        target.want_snapshot();
     }
 
     fn fill_window(&mut self, head: Txid, since: Instant) {

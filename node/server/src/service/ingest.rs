@@ -117,6 +117,8 @@ impl Shared {
             return Ok(Outcome::NotLeader(not_leader(leadership.leader_address)));
         }
         let time = self.wait_for_clocks().await?;
+        // This takes time, in which another claim may be granted.
+        let successor = self.successor_before_loss(&database, &request).await;
         let (streaming, granted) = self.streams.holder(&database);
         // `None` if that agent stopped cleanly.
         let recorded = self.replica.database(&database).filter(|view| view.agent_id != 0);
@@ -139,11 +141,10 @@ impl Shared {
         let view = self.replica.database(&database);
         let is_same_file = is_same_file(view.as_ref().and_then(|view| view.file), request.file);
         match view {
-            // The cluster before this one was lost. Being the first to ask must not make an old copy the newest state.
-            None if request.is_superseded && !request.new_lineage && !mutant("old-copy-followed") => {
-                return Ok(Outcome::OtherCopy(claim_response::OtherCopy::default()));
-            }
             None => {
+                if let Some(agent_label) = successor {
+                    return Ok(Outcome::OtherCopy(claim_response::OtherCopy { agent_label, head: None, found: None }));
+                }
                 let admitted = self.quotas.admit_new(&database);
                 admitted.map_err(|error| Status::resource_exhausted(error.to_string()))?;
             }

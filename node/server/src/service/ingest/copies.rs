@@ -93,6 +93,25 @@ impl Shared {
         may_follow(view, claim, is_noted)
     }
 
+    /// If this cluster does not know the database, and the one before it followed another copy than the claimed one: the
+    /// label of that copy's agent, or an empty text. Being the first to ask must not make an old copy the newest state.
+    pub(super) async fn successor_before_loss(
+        &self,
+        database: &DatabaseName,
+        claim: &v1::ClaimRequest,
+    ) -> Option<String> {
+        if claim.new_lineage || mutant("old-copy-followed") || self.replica.database(database).is_some() {
+            return None;
+        }
+        if let (Some(file), Some(noted)) = (claim.file.filter(|file| file.copy != 0), claim.noted)
+            && !mutant("handovers-ignored")
+            && let Some(label) = self.fanout.superseded_by(database, Lineage(noted.lineage), file.copy).await
+        {
+            return Some(label);
+        }
+        claim.is_superseded.then(String::new)
+    }
+
     /// The answer to an agent whose copy the cluster does not follow.
     pub(super) async fn other_copy(
         &self,
