@@ -2,15 +2,13 @@
 
 mod backups;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use futures::StreamExt;
-use futures::stream;
+use futures::future::try_join_all;
 use indicatif::BinaryBytes;
 use schemars::JsonSchema;
 use seawall_destination::NamedDestination;
@@ -23,7 +21,7 @@ use seawall_replica::consensus::{
     ConfiguredNode, ConsensusOptions, RecoverError, Survivor, Taken, nodes_with_data, refound,
 };
 use seawall_replica::membership::{Answer, Member, objection};
-use seawall_server::restore::{DestinationSource, RestoreSource, SearchScope, show_time};
+use seawall_server::restore::{find_databases, show_time};
 use seawall_server::security::open_node;
 use serde::Serialize;
 
@@ -36,9 +34,8 @@ use crate::commands::used_destinations;
 use crate::commands::{print, print_json};
 use crate::config::{ClusterConfig, Machines, NodeConfig, load_cluster, process_environment};
 
-/// How long a destination may take to list a database.
-const LIST_TIMEOUT: Duration = Duration::from_secs(120);
-const LISTS_AT_ONCE: usize = 8;
+/// How long a destination may take to list all of its objects.
+const LIST_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// Recover the cluster after losing a majority of the nodes for good: from one stopped node, or from the destinations.
 ///
@@ -98,6 +95,8 @@ struct RecoveredView {
     newest_at: Option<String>,
 }
 
+/// The newest state of each database on the node.
+type Heads = BTreeMap<DatabaseName, v1::Head>;
 /// The newest transaction of a database at each destination that has any.
 type AtDestinations = BTreeMap<(DatabaseName, String), (Lineage, Txid)>;
 
@@ -159,13 +158,12 @@ impl RecoverArgs {
         if let Some(objection) = objection(survivor.raft_id(), survivor.last(), survivor.voters(), &answers) {
             return Err(CommandError::failure(format!("not recovered: {objection}")));
         }
-        let heads: Vec<(DatabaseName, v1::Head)> =
-            survivor.heads().map(|(name, head)| (name.clone(), head.clone())).collect();
+        let heads: Heads = survivor.heads().map(|(name, head)| (name.clone(), head.clone())).collect();
         let destinations = config.destinations.iter();
         let destinations = destinations.map(|config| seawall_destination::open(config, &process_environment));
         let destinations: Vec<NamedDestination> =
             destinations.collect::<Result<_, _>>().map_err(|error| CommandError::usage(error.to_string()))?;
-        let elsewhere = newest_at(&destinations, &heads).await?;
+        let elsewhere = newest_at(&destinations).await?;
         let databases = compare(&config, &heads, &elsewhere);
         if !self.json {
             show(&config, &survivor, &answers, &databases)?;
@@ -180,8 +178,7 @@ impl RecoverArgs {
             confirm(name, &others.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")).await?;
         }
         let taken = elsewhere.into_iter().filter_map(|((database, destination), (lineage, last))| {
-            let (_, head) = heads.iter().find(|(name, _)| *name == database)?;
-            (lineage.0 == head.lineage).then_some(Taken { database, destination, last })
+            (lineage.0 == heads.get(&database)?.lineage).then_some(Taken { database, destination, last })
         });
         survivor.recover(&taken.collect::<Vec<_>>()).await.map_err(|error| CommandError::failure(error.to_string()))?;
         self.done(&config, databases)
@@ -249,34 +246,34 @@ async fn consensus_options(config: &NodeConfig) -> Result<ConsensusOptions, Comm
 }
 
 /// What destinations have. All of them must answer, because the cluster continues its numbering after that.
-async fn newest_at(
-    destinations: &[NamedDestination],
-    heads: &[(DatabaseName, v1::Head)],
-) -> Result<AtDestinations, CommandError> {
-    let pairs = destinations.iter().flat_map(|named| heads.iter().map(move |(database, _)| (named, database)));
-    let asked = pairs.map(|(named, database)| async move {
-        let source = DestinationSource::new(Arc::clone(&named.destination), database.clone());
-        let listed = match time::timeout(LIST_TIMEOUT, source.list(SearchScope::Wide)).await {
+async fn newest_at(destinations: &[NamedDestination]) -> Result<AtDestinations, CommandError> {
+    let list = async |named: &NamedDestination| {
+        let mut found = BTreeMap::new();
+        let listed = match time::timeout(LIST_TIMEOUT, find_databases(&*named.destination, &mut found)).await {
             Ok(listed) => listed.map_err(|error| error.to_string()),
-            Err(_elapsed) => Err(format!("{} does not answer", named.destination.url())),
+            Err(time::Elapsed) => Err(format!("{} does not answer", named.destination.url())),
         };
-        let listing = listed.map_err(|cause| {
+        listed.map(|()| (named.name.clone(), found)).map_err(|cause| {
             CommandError::failure(format!(
                 "cannot list the destination {}, whose history the cluster has to continue: {cause}. Repair it, or \
                  remove it from the configuration and use another prefix when you add it again",
                 named.name
             ))
-        })?;
-        let newest = listing.objects.iter().map(|object| (object.name.lineage, object.name.last)).max();
-        Ok(newest.map(|newest| ((database.clone(), named.name.clone()), newest)))
-    });
-    let asked: Vec<Result<Option<_>, CommandError>> = stream::iter(asked).buffered(LISTS_AT_ONCE).collect().await;
-    asked.into_iter().filter_map(Result::transpose).collect()
+        })
+    };
+    let mut newest = AtDestinations::new();
+    for (destination, found) in try_join_all(destinations.iter().map(list)).await? {
+        for (database, stored) in found {
+            newest.insert((database, destination.clone()), (stored.newest.lineage, stored.newest.last));
+        }
+    }
+    Ok(newest)
 }
 
-/// Where the newest state of each database is.
-fn compare(config: &NodeConfig, heads: &[(DatabaseName, v1::Head)], elsewhere: &AtDestinations) -> Vec<RecoveredView> {
-    let compare = |(database, head): &(DatabaseName, v1::Head)| {
+/// Where the newest state of each database is, also of those that this node has not heard of.
+fn compare(config: &NodeConfig, heads: &Heads, elsewhere: &AtDestinations) -> Vec<RecoveredView> {
+    let compare = |database: &DatabaseName| {
+        let head = heads.get(database).cloned().unwrap_or_default();
         let (mut newest, mut newest_at) = ((Lineage(head.lineage), Txid(head.txid)), None);
         let mut destinations = BTreeMap::new();
         for named in &config.destinations {
@@ -287,10 +284,11 @@ fn compare(config: &NodeConfig, heads: &[(DatabaseName, v1::Head)], elsewhere: &
             }
         }
         let time = (head.txid > 0).then(|| show_time(UnixMillis(head.commit_time_ms)));
-        let size_bytes = Some(u64::from(head.page_count) * u64::from(head.page_size));
+        let size_bytes = (head.txid > 0).then(|| u64::from(head.page_count) * u64::from(head.page_size));
         RecoveredView { name: database.to_string(), txid: head.txid, time, size_bytes, destinations, newest_at }
     };
-    heads.iter().map(compare).collect()
+    let names: BTreeSet<&DatabaseName> = heads.keys().chain(elsewhere.keys().map(|(database, _)| database)).collect();
+    names.into_iter().map(compare).collect()
 }
 
 fn show(
@@ -331,7 +329,8 @@ fn show_databases(config: &NodeConfig, databases: &[RecoveredView], has_data: bo
     rows[0].push("NEWEST AT".to_owned());
     for RecoveredView { name, txid, time, size_bytes, destinations, newest_at } in databases {
         let size = size_bytes.map(|size| BinaryBytes(size).to_string());
-        let mut row = vec![name.clone(), format!("txid {txid}"), or_none(time.clone()), or_none(size)];
+        let own = or_none((*txid > 0).then(|| format!("txid {txid}")));
+        let mut row = vec![name.clone(), own, or_none(time.clone()), or_none(size)];
         let there = config.destinations.iter().map(|named| destinations.get(&named.name));
         row.extend(there.map(|txid| or_none(txid.map(|txid| format!("txid {txid}")))));
         row.push(newest_at.clone().unwrap_or_else(|| "this node".to_owned()));
