@@ -4,16 +4,20 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
+use futures::TryStreamExt;
 use schemars::JsonSchema;
 use seawall_host::disk;
 use seawall_host::net::{Address, Channel, ChannelOptions};
 use seawall_host::time::{self, UnixMillis};
 use seawall_proto::MAX_MESSAGE_BYTES;
 use seawall_proto::checksum::Checksum;
+use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::Lineage;
 use seawall_proto::v1::cluster_client::ClusterClient;
+use seawall_proto::v1::restore_client::RestoreClient;
 use seawall_proto::v1::{
-    DatabaseStatus, DestinationStatus, GetStatusRequest, GetStatusResponse, NodeStatus, VerificationResult,
+    DatabaseStatus, DestinationStatus, GetStatusRequest, GetStatusResponse, ListBackupsRequest, NodeStatus,
+    VerificationResult,
 };
 use seawall_server::restore::show_time;
 use serde::Serialize;
@@ -30,6 +34,8 @@ use crate::status::whole_status;
 
 /// How long a node may take to answer; it waits for its peers in that time.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same, if it lists its destinations.
+const BACKUPS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The variable with nodes, separated by commas, for all commands.
 const CLUSTER_VARIABLE: &str = "SEAWALL_CLUSTER";
@@ -107,6 +113,30 @@ pub(super) async fn status_of(nodes: &[Address], options: &ChannelOptions) -> Re
         }
     }
     Err(CommandError::failure(no_status(&failures)))
+}
+
+/// The databases that only the cluster's destinations have, and why there may be more, from the first node that answers.
+pub(super) async fn backups_of(nodes: &[Address], options: &ChannelOptions) -> (Vec<DatabaseName>, Vec<String>) {
+    let mut failures = Vec::new();
+    for address in nodes {
+        let ask = async {
+            let mut client = RestoreClient::new(Channel::new(address, options.clone()));
+            client.list_backups(ListBackupsRequest {}).await?.into_inner().try_collect::<Vec<_>>().await
+        };
+        match time::timeout(BACKUPS_TIMEOUT, ask).await {
+            Ok(Ok(messages)) => {
+                let names = messages.iter().flat_map(|message| &message.databases);
+                let unreachable = messages.iter().flat_map(|message| &message.unreachable);
+                return (
+                    names.filter_map(|name| name.parse().ok()).collect(),
+                    unreachable.map(|(name, cause)| format!("destination {name}: {cause}")).collect(),
+                );
+            }
+            Ok(Err(status)) => failures.push(format!("{address}: {}", status.message())),
+            Err(time::Elapsed) => failures.push(format!("{address}: no answer within {BACKUPS_TIMEOUT:?}")),
+        }
+    }
+    (Vec::new(), failures)
 }
 
 /// Why none of these nodes has given its status, and what to do.

@@ -12,6 +12,7 @@ use seawall_host::{disk, process, task, time};
 use seawall_proto::database_name::DatabaseName;
 use seawall_server::restore::{Outcome, Progress, RestoreOptions, restore};
 
+use super::cluster_call::backups_of;
 use super::error::CommandError;
 use super::print_json;
 use super::progress::{PartOfProgress, TerminalProgress};
@@ -79,6 +80,14 @@ async fn find(
         return Err(CommandError::failure(failures.join("\n")));
     }
     failures.iter().for_each(|failure| progress.warn(&format!("{failure}; continuing without it")));
+    // After a loss, a cluster knows a database only once its agent is back.
+    if let [BackupLocation::Cluster { nodes, options, .. }] = locations {
+        let (backups, failures) = backups_of(nodes, options).await;
+        databases.extend(backups);
+        for failure in failures {
+            progress.warn(&format!("{failure}; databases that no node knows may be left out"));
+        }
+    }
     Ok(databases)
 }
 

@@ -2,7 +2,7 @@
 //! new one with what the destinations have.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
@@ -149,6 +149,24 @@ fn a_node_that_is_behind_the_destinations_goes_on_past_them() {
 }
 
 #[test]
+fn a_recovery_names_databases_that_its_node_has_never_heard_of() {
+    let (mut cluster, _) = Cluster::shipping("");
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.kill_node(0);
+    cluster.take_agent().kill();
+    let later = cluster.path("later.db");
+    application::create(&later);
+    cluster.add_database(later, "later");
+    cluster.start_agent();
+    cluster.sync_until_done("later", "all", TIMEOUT);
+    (1..3).for_each(|index| cluster.kill_node(index));
+    let plan = stdout(&recover(&cluster, 0, &["--dry-run", "--json"]));
+    let plan: serde_json::Value = serde_json::from_str(&plan).unwrap();
+    let database = &plan["databases"][1];
+    assert!(database["name"] == "later" && database["txid"] == 0 && database["newest_at"] == "one", "{plan}");
+}
+
+#[test]
 fn without_any_node_agents_follow_the_cluster_that_continues_from_its_destinations() {
     let (mut cluster, database) = Cluster::shipping("");
     application::write(&database, SEED, Some(50));
@@ -212,8 +230,9 @@ fn databases_that_only_the_destinations_have_are_restored_through_the_new_cluste
     stdout(&recover(&cluster, 0, &["--from-destinations", "--yes"]));
     cluster.start_node_again(0);
     cluster.wait_for_leader();
-    let restored = cluster.restore(&format!("seawall://{}/app", cluster.address(0)), &[]).unwrap();
-    fs::rename(restored, &database).unwrap();
+    let all = cluster.path("all");
+    stdout(&seawall(["restore", "--all", "-o", all.to_str().unwrap(), &format!("seawall://{}", cluster.address(0))]));
+    fs::rename(all.join("app.db"), &database).unwrap();
     assert_eq!(application::read_commits(&database), 30);
     cluster.start_agent();
     application::write(&database, SEED, Some(10));
@@ -256,9 +275,8 @@ fn a_recovered_cluster_does_not_take_directories_that_are_not_mounted_for_empty(
     assert!(cluster.sync("app", "all", "2s").is_err() && !cluster.path("one").exists());
 }
 
-#[test]
-fn a_copy_that_was_refused_does_not_become_the_newest_by_the_loss_of_the_cluster() {
-    let mut cluster = Cluster::new(1, "");
+/// Ships a database, moves it to another file, and ships more from there. Returns both files; no agent runs.
+fn ship_and_move(cluster: &mut Cluster) -> (PathBuf, PathBuf) {
     let old = cluster.ship();
     application::write(&old, SEED, Some(5));
     cluster.sync_until_done("app", "all", TIMEOUT);
@@ -270,9 +288,37 @@ fn a_copy_that_was_refused_does_not_become_the_newest_by_the_loss_of_the_cluster
     cluster.start_agent();
     cluster.sync_until_done("app", "all", TIMEOUT);
     cluster.take_agent().terminate(TIMEOUT);
+    (old, moved)
+}
+
+#[test]
+fn the_destinations_tell_a_new_cluster_that_a_database_had_moved() {
+    let mut cluster = Cluster::new(1, "");
+    let (old, moved) = ship_and_move(&mut cluster);
+    lose_and_recover(&mut cluster);
+    cluster.start_node_again(0);
+    cluster.move_database(old);
+    cluster.start_agent();
+    says(&cluster, "agent", &format!("{}. This one is not shipped", moved.display()));
+    cluster.take_agent().kill();
+    cluster.move_database(moved.clone());
+    cluster.start_agent();
+    compare(&cluster, &moved);
+}
+
+#[test]
+fn a_copy_that_was_refused_does_not_become_the_newest_by_the_loss_of_the_cluster() {
+    let mut cluster = Cluster::new(1, "");
+    let (old, moved) = ship_and_move(&mut cluster);
     cluster.move_database(old);
     cluster.start_agent();
     says(&cluster, "agent", "transactions and");
+    // Only the agent knows, as with a copy that was never followed.
+    for destination in ["one", "two"] {
+        for lineage in fs::read_dir(cluster.path(destination).join("app")).unwrap() {
+            fs::remove_dir_all(lineage.unwrap().path().join("handovers")).unwrap();
+        }
+    }
 
     lose_and_recover(&mut cluster);
     cluster.start_node_again(0);

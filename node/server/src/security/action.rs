@@ -134,6 +134,7 @@ pub const RULES: &[Rule] = &[
     rule("/seawall.v1.Ingest/Attend", Requirement::Action(Action::Write), Scope::Nothing),
     rule("/seawall.v1.Restore/Describe", Requirement::Action(Action::Restore), Scope::Database).audited("restore"),
     rule("/seawall.v1.Restore/ReadObject", Requirement::Action(Action::Restore), Scope::Database).audited("restore"),
+    rule("/seawall.v1.Restore/ListBackups", Requirement::Action(Action::Restore), Scope::Databases),
     rule("/seawall.v1.Cluster/GetStatus", Requirement::Token, Scope::Databases),
     rule("/seawall.v1.Cluster/GetMembership", Requirement::Action(Action::Admin), Scope::Nothing),
     rule("/seawall.v1.Cluster/ChangeMembership", Requirement::Action(Action::Admin), Scope::Nothing)
@@ -241,7 +242,7 @@ mod tests {
             assert_eq!(rule.about == Scope::Database, protocol.has_field(request, "database"), "{path}");
             let mut inside = BTreeSet::new();
             protocol.inside(answer, &mut inside);
-            let lists = inside.contains(".seawall.v1.DatabaseStatus");
+            let lists = inside.contains(".seawall.v1.DatabaseStatus") || answer == ".seawall.v1.ListBackupsResponse";
             assert_eq!(rule.about == Scope::Databases, lists, "{path}");
         }
     }

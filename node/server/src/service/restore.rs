@@ -1,6 +1,7 @@
 //! The service that `seawall restore` calls. It lists the objects that a database can be restored from, and sends their
 //! content.
 
+mod backups;
 mod described;
 mod news;
 mod pieces;
@@ -39,6 +40,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The same, if the caller accepts an answer without a leader.
 const STALE_READ_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long to wait for a new leader, if there is none.
+const ELECTION_TIME: Duration = Duration::from_secs(3);
 
 /// A destination that has not listed its objects after this long counts as unreachable, so that the answer about the
 /// others does not wait for ever.
@@ -91,6 +95,8 @@ impl RestoreService {
                 sometimes("stale restore served");
                 Ok(true)
             }
+            // Otherwise, a restore from several sources would settle for the older state at a destination.
+            Err(_) if self.replica.catch_up(ELECTION_TIME).await => Ok(false),
             Err(cause) => Err(Status::unavailable(cause)),
         }
     }
@@ -339,6 +345,16 @@ impl v1::restore_server::Restore for RestoreService {
             return Err(Status::resource_exhausted(cause));
         }
         Ok(Response::new(answer))
+    }
+
+    type ListBackupsStream = BoxStream<'static, Result<v1::ListBackupsResponse, Status>>;
+
+    async fn list_backups(
+        &self,
+        request: Request<v1::ListBackupsRequest>,
+    ) -> Result<Response<Self::ListBackupsStream>, Status> {
+        let messages = self.backups(&Caller::of(&request)?).await;
+        Ok(Response::new(stream::iter(messages).map(Ok).boxed()))
     }
 
     type ReadObjectStream = BoxStream<'static, Result<v1::Chunk, Status>>;
