@@ -9,12 +9,19 @@ import re
 import textwrap
 
 MADE = re.compile(r"(<!-- seawall schema (\w+)\b[^>]*-->\n).*?(<!-- end -->)", re.DOTALL)
+# Keys that mean the same in each file, although their comments differ in a few words.
+ALIKE = {"wal-limit"}
 
 
 def renewed(page, schema_of):
     """The text of a page with its tables as they have to be. `schema_of` gives the schema of a kind of file."""
-    shown = {}
-    return MADE.sub(lambda made: f"{made[1]}\n{tables(schema_of(made[2]), shown)}\n\n{made[3]}", page)
+    shown, explained = {}, {}
+
+    def renew(made):
+        file = "seawall.yml" if made[2] == "run" else f"{made[2]}.yml"
+        return f"{made[1]}\n{tables(file, schema_of(made[2]), shown, explained)}\n\n{made[3]}"
+
+    return MADE.sub(renew, page)
 
 
 def keys(schema):
@@ -36,39 +43,58 @@ def is_small(schema):
     return set(inside(schema)) == set(within.get("required", [])) and not any(inside(its) for its in inside(schema).values())
 
 
-def tables(schema, shown):
-    """A table of all keys, and one for each list whose entries have many, unless another file has that list, too: `shown` has
-    the key above the table of each."""
+def tables(file, schema, shown, explained):
+    """A table of the file's keys, and one for each list whose entries have many. What an earlier file has too is only named:
+    `shown` has the key above the table of each list, `explained` the file and key of each meaning."""
     lists = {key: json.dumps(its["items"]) for key, its in schema["properties"].items() if "items" in its and not is_small(its)}
     new = [key for key, entries in lists.items() if entries not in shown]
     for key, entries in lists.items():
         shown.setdefault(entries, key)
-    parts = [words(schema["description"]), table(schema, {key: shown[entries] for key, entries in lists.items()})]
+    own, shared = [], {}
+    for key, meaning, default in rows(schema):
+        where, called = explained.setdefault((key if key in ALIKE else meaning, default), (file, key))
+        if where == file:
+            own.append((key, meaning, default))
+        else:
+            shared.setdefault(where, []).append(f"`{key}`" if called == key else f"`{key}` (for `{called}`)")
+    parts = [words(schema["description"]), table(own, {key: shown[entries] for key, entries in lists.items()})]
+    if shared:
+        others = [f"{', '.join(names)}, as in [`{where}`](#{where.replace('.', '')})" for where, names in shared.items()]
+        parts.append(words(f"It also takes {'; and '.join(others)}"))
     for key in new:
         entry = schema["properties"][key]["items"]
-        parts += [f"### `{key}`", words(entry["description"]), table(entry, {})]
+        parts += [f"### `{key}`", words(entry["description"]), table(rows(entry), {})]
     return "\n\n".join(parts)
 
 
-def table(schema, anchors):
-    return "\n".join(["| key | meaning | default |", "| --- | --- | --- |", *rows(schema, "", anchors)])
+def table(rows, anchors):
+    """A key whose entries have a table of their own links to it."""
+    lines = ["| key | meaning | default |", "| --- | --- | --- |"]
+    for key, meaning, default in rows:
+        name = f"[`{key}`](#{anchors[key]})" if key in anchors else f"`{key}`"
+        lines.append(f"| {name} | {meaning} | {default} |")
+    return "\n".join(lines)
 
 
-def rows(schema, section, anchors):
+def rows(schema, section="", required="required"):
+    """(key, meaning, default) of each key, those of sections included."""
     for key, its in schema["properties"].items():
+        needed = key in schema.get("required", [])
         if "properties" in its and not is_small(its):
-            yield from rows(its, f"{section}{key}.", anchors)
+            yield from rows(its, f"{section}{key}.", required if needed else f"required with `{key}`")
             continue
         meaning, _, default = its["description"].partition("Default: ")
         # Cells begin small, as those of other pages do; `PEM` and `HOST:PORT` stay.
         meaning = re.sub(r"^[A-Z](?=[a-z]*[ ,])", lambda first: first[0].lower(), linked(meaning))
-        if inside(its):
-            meaning = f"`{{ {', '.join(inside(its))} }}`: {meaning}" if is_small(its) else f"{meaning}; [see below](#{anchors[key]})"
-        if key in schema.get("required", []):
-            default = "required"
+        # The page says once how sizes are written.
+        meaning = re.sub(r"[,.] [Ww]ith a unit( \(.*?\))?", "", meaning)
+        if inside(its) and is_small(its):
+            meaning = f"`{{ {', '.join(inside(its))} }}`: {meaning}"
+        if needed:
+            default = required
         elif "default" in its:
             default = f"`{its['default'] if isinstance(its['default'], str) else json.dumps(its['default'])}`"
-        yield f"| `{section}{key}` | {meaning} | {linked(default)} |"
+        yield f"{section}{key}", meaning, linked(default).removeprefix("none; ")
 
 
 def linked(text):
