@@ -1,5 +1,7 @@
 //! The task of one database: open, claim, ship, and start again when that ends.
 
+mod claiming;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,11 +17,9 @@ use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Epoch, Lineage, PageSize, Position, Txid};
 use seawall_proto::state::PageVector;
-use seawall_proto::v1::claim_response::{Granted, Outcome};
-use seawall_proto::v1::{ClaimRequest, Head};
+use seawall_proto::v1::Head;
 
 use super::cluster::Cluster;
-use super::cluster_error::ClusterError;
 use super::other_copy::{self, IdentifiedFile, identify};
 use super::session::{Claim, End, QUARANTINED, SCRUB_EVERY, Session, Suspended};
 use super::shared::Shared;
@@ -31,8 +31,6 @@ use crate::{AgentSizes, SyncError};
 
 /// The pause before a database that can't be used is tried again.
 const UNUSABLE_PAUSE: Duration = Duration::from_secs(1);
-/// The pause between attempts to claim.
-const CLAIM_PAUSE: Duration = Duration::from_secs(1);
 /// The pause between two claims in a row that achieved nothing.
 const RECLAIM_PAUSE: Duration = Duration::from_millis(100);
 const MAX_RECLAIM_PAUSE: Duration = Duration::from_secs(5);
@@ -341,104 +339,6 @@ impl Driver {
             (checked, capture) = checking.map_err(|error| End::Unusable(error.to_string()))?;
         }
         Ok((capture, file))
-    }
-
-    /// Claims the database, however long that takes. `checksum` is that of its content. Returns `None` if the cluster
-    /// needs it.
-    async fn claim(
-        &mut self,
-        (file, noted): IdentifiedFile,
-        checksum: Option<Checksum>,
-    ) -> Result<Option<Granted>, End> {
-        let before = self.shared.status().epoch;
-        let mut request = ClaimRequest {
-            file,
-            noted,
-            checksum: checksum.map(|checksum| checksum.0),
-            new_lineage: self.new_lineage,
-            database: self.config.name.to_string(),
-            agent_id: self.config.agent_id,
-            agent_label: self.config.label.clone(),
-            take_over: self.take_over,
-            is_superseded: false,
-        };
-        loop {
-            request.is_superseded = self.superseded == Some((file, noted));
-            let problem = match self.cluster.claim(&request).await {
-                Ok(Outcome::Granted(granted)) => {
-                    (self.take_over, self.new_lineage) = (false, false);
-                    self.superseded = None;
-                    self.refusals.reset();
-                    self.shared.update(|status| status.epoch = Epoch(granted.epoch));
-                    return Ok(Some(granted));
-                }
-                Ok(Outcome::OtherCopy(_)) if checksum.is_none() => return Ok(None),
-                Ok(Outcome::OtherCopy(other)) => {
-                    sometimes("copy refused that does not continue the newest state");
-                    self.note_superseded((file, noted));
-                    self.set(DatabaseState::Refused, other_copy::describe(&self.config.name, &other));
-                    self.shared.end_turn();
-                    time::sleep(random::jitter(self.refusals.next_wait())).await;
-                    return Err(End::OtherCopy);
-                }
-                Ok(Outcome::Held(held)) if before.0 > 0 && held.epoch > before.0 => {
-                    return Err(End::Fenced(format!(
-                        "another agent, {}, has claimed `{}` with epoch {}",
-                        held.agent_label, self.config.name, held.epoch
-                    )));
-                }
-                Ok(Outcome::Held(held)) => {
-                    // An agent with the same label is the previous one here, which has died.
-                    if held.agent_label != self.config.label {
-                        self.note_superseded((file, noted));
-                    }
-                    self.shared.end_turn();
-                    format!(
-                        "`{}` is shipped by another agent, {} (epoch {}): if this copy is out of date, stop using it; \
-                         if it is the current one, stop that agent, or start this one with --take-over",
-                        self.config.name, held.agent_label, held.epoch
-                    )
-                }
-                Ok(Outcome::NotLeader(_)) => "no leader".to_owned(),
-                Err(error) => {
-                    if error.is_lasting() {
-                        self.shared.end_turn();
-                    }
-                    error.to_string()
-                }
-            };
-            self.set(DatabaseState::Claiming, problem);
-            time::sleep(random::jitter(CLAIM_PAUSE)).await;
-        }
-    }
-
-    /// Remembers that the cluster follows another file than this one, unless it may be the wrong cluster.
-    fn note_superseded(&mut self, file: IdentifiedFile) {
-        if !self.cluster.is_provisional() {
-            self.superseded = Some(file);
-        }
-    }
-
-    /// The page hashes of the head, however long that takes; `None` if no node has a copy to compare with.
-    async fn page_hashes(&mut self, head: &Head, epoch: u64) -> Result<Option<PageVector>, End> {
-        loop {
-            match self.cluster.page_hashes(&self.config.name, head).await {
-                Ok(vector) => return Ok(Some(vector)),
-                Err(ClusterError::CopiesLost(_)) => return Ok(None),
-                Err(_) if self.cluster.is_claimed_elsewhere() => return Err(End::OtherCluster),
-                Err(error) => {
-                    self.set(DatabaseState::Claiming, error.to_string());
-                    if let Ok(Some((_, newer))) = self.cluster.head(&self.config.name).await
-                        && newer > epoch
-                    {
-                        // The head may have changed since, and nodes do not keep the hashes of earlier ones.
-                        let error = format!("`{}` was claimed again with epoch {newer}", self.config.name);
-                        return Err(End::Reclaim { reason: "claimed-again", error });
-                    }
-                    time::sleep(random::jitter(CLAIM_PAUSE)).await;
-                }
-            }
-        }
     }
 }
 
