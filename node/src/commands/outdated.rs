@@ -1,17 +1,24 @@
-//! Notices that destinations have a newer state than this machine, before an application starts with the old one.
+//! Notices that there is a newer state than this machine has, before an application starts with the old one.
 
+use std::path::Path;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
+use prost::Message;
 use seawall_host::time::Instant;
+use seawall_host::{local, process, task};
+use seawall_proto::FILE_NOTE;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::v1::FileNote;
 use seawall_replica::consensus::Replica;
+use seawall_replica::state::DatabaseView;
 use seawall_server::node::Node;
 use seawall_server::restore::SearchScope;
 
 use super::ask::ask;
 use super::error::CommandError;
+use super::former_file::paths_of;
 use super::restore_sources::BackupLocation;
 use crate::config::RunConfig;
 
@@ -55,6 +62,41 @@ fn out_of_date(config: &RunConfig, name: &DatabaseName, by: &str) -> CommandErro
          machine, and delete only {directory}",
         directory = config.node.data_dir.display()
     ))
+}
+
+/// Fails if the other machines have gone on from a file that this one still has, as when it comes back after the
+/// application has moved. Databases in `new_lineage` are meant to become the newest state.
+pub(super) async fn refuse_left_behind(
+    config: &RunConfig,
+    replica: &Replica,
+    new_lineage: &[DatabaseName],
+) -> Result<(), CommandError> {
+    // If they do not answer, what this machine knows has to do.
+    replica.catch_up(LOOK_TIMEOUT).await;
+    for name in replica.databases().into_iter().filter(|name| !new_lineage.contains(name)) {
+        let Some(DatabaseView { file: Some(followed), agent_label, .. }) = replica.database(&name) else { continue };
+        let listed = config.agent.databases.iter().filter(|listed| listed.name == name).map(|it| it.path.clone());
+        for path in listed.chain(paths_of(&config.agent.searches, &name, Some(&agent_label))) {
+            let is_here = agent_label == format!("{}:{}", process::host_name(), path.display());
+            if !is_here && followed_as(&path).await.is_some_and(|copy| copy != followed.copy) {
+                return Err(CommandError::failure(format!(
+                    "the application was not started, because {path} is out of date: `{name}` has moved to \
+                     {agent_label}. To continue with the newest state, delete {path}, with its -wal and -shm. To keep \
+                     this copy instead, start once with --new-lineage {name}",
+                    path = path.display()
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The number under which a cluster has followed the file at `path`, unless something was restored to it since.
+async fn followed_as(path: &Path) -> Option<u64> {
+    let path = path.to_owned();
+    let note = task::blocking(move || local::attribute(&path, FILE_NOTE)).await.ok()??;
+    let FileNote { copy, state } = FileNote::decode(&*note).ok()?;
+    (copy != 0 && state?.txid == 0).then_some(copy)
 }
 
 /// If the cluster was recovered from a node that lacked the last commits of a database, and nothing was shipped since:

@@ -241,6 +241,37 @@ fn an_application_finds_its_databases_on_whichever_machine_it_starts() {
 }
 
 #[test]
+fn an_application_takes_its_databases_along_and_does_not_start_on_what_it_left_behind() {
+    let mut machines = Machines::new(3);
+    machines.list(3);
+    (0..3).for_each(|index| machines.start(index));
+    machines.wait_for_voters(0, &[0, 1, 2]);
+    machines.write(20);
+
+    // The first keeps running, with its file.
+    let application = ["--", "sh", "-c", "trap exit TERM; echo > started; while :; do sleep 0.05; done"];
+    machines.stop(1);
+    machines.start_with(1, &application);
+    wait_for("the application runs on the second", TIMEOUT, || machines.folder(1).join("started").exists());
+    application::write(&machines.folder(1).join("app.db"), SEED, Some(5));
+    stdout(&machines.command(1, &["sync", "--timeout", "60s", "app"]));
+
+    machines.running[0].take().unwrap().kill();
+    machines.start_with(0, &application);
+    wait_for("the first refuses", TIMEOUT, || machines.log_text(0).contains("app.db is out of date: `app` has moved"));
+    assert!(!machines.folder(0).join("started").exists());
+
+    machines.running[0].take().unwrap().kill();
+    for end in ["", "-wal", "-shm"] {
+        let _ = std::fs::remove_file(machines.folder(0).join(format!("app.db{end}")));
+    }
+    machines.start_with(0, &application);
+    wait_for("the application runs on the first", TIMEOUT, || machines.folder(0).join("started").exists());
+    assert_eq!(application::read_commits(&machines.database()), 25);
+    machines.write(1);
+}
+
+#[test]
 fn with_a_witness_either_of_two_machines_may_be_lost_and_the_other_has_everything() {
     let mut machines = Machines::new(3);
     let [one, two, three] = &machines.addresses[..] else { panic!("there are three") };
