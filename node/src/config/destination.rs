@@ -159,8 +159,7 @@ impl Deref for RawDestination {
     }
 }
 
-/// Each entry is the URL of a destination, or has these keys. Keys that only some kinds have are explained in
-/// docs/destinations.md.
+/// Each entry is the URL of a destination, or has these keys.
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct RawGeneral {
@@ -168,8 +167,8 @@ pub(super) struct RawGeneral {
     /// of its URL.
     pub(super) name: Option<Written<String>>,
     /// Where it is: `file:///directory` (the same one on every node, see docs/destinations.md#directories),
-    /// `s3://bucket/prefix`, `gs://bucket/prefix`, `abs://account@container/prefix`, `sftp://user@host/directory`; a
-    /// database is stored at `<url>/<database>`.
+    /// `s3://bucket/prefix`, `gs://bucket/prefix`, `abs://account@container/prefix`, `sftp://user@host/directory`,
+    /// `webdavs://host/directory`; a database is stored at `<url>/<database>`.
     pub(super) url: Written<Url>,
     /// How often new transactions are uploaded; 100 ms to 24 h.
     #[schemars(extend("default" = span(Windows::default().upload_interval)))]
