@@ -2,32 +2,31 @@
 
 mod claiming;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use seawall_host::backoff::Backoff;
 use seawall_host::probe::sometimes;
 use seawall_host::time::Instant;
 use seawall_host::watch::ChangeSignal;
 use seawall_host::{local, random, task, time, watch};
 use seawall_proto::checksum::Checksum;
-use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Epoch, Lineage, PageSize, Position, Txid};
+use seawall_proto::position::{Epoch, Lineage, PageSize};
 use seawall_proto::state::PageVector;
 use seawall_proto::v1::Head;
 
 use super::cluster::Cluster;
+use super::config::DriverConfig;
+use super::end::{End, Suspended, end_of};
 use super::other_copy::{self, IdentifiedFile, identify};
-use super::session::{Claim, End, QUARANTINED, SCRUB_EVERY, Session, Suspended};
+use super::session::{Claim, QUARANTINED, SCRUB_EVERY, Session};
 use super::shared::Shared;
-use super::source::{Source, StartFailed};
+use super::source::{Source, StartFailed, position_of};
 use super::waiting::Waiting;
+use crate::SyncError;
 use crate::capture::{Capture, CaptureError, OpenError, SuspendedCapture};
 use crate::status::DatabaseState;
-use crate::{AgentSizes, SyncError};
 
 /// The pause before a database that can't be used is tried again.
 const UNUSABLE_PAUSE: Duration = Duration::from_secs(1);
@@ -43,21 +42,6 @@ const BUSY_PAUSE: Duration = Duration::from_millis(1);
 const OPENING_PAUSE: Duration = Duration::from_millis(20);
 /// A database that stays locked for this long is locked on purpose.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The configuration of a driver.
-pub(crate) struct DriverConfig {
-    pub(crate) path: PathBuf,
-    /// The directory in which it was found, unless it is listed.
-    pub(crate) root: Option<Arc<Path>>,
-    pub(crate) name: DatabaseName,
-    pub(crate) take_over: bool,
-    pub(crate) new_lineage: bool,
-    pub(crate) agent_id: u64,
-    pub(crate) label: String,
-    pub(crate) sizes: AgentSizes,
-    /// Defects of an application's SQLite that are already logged: most databases of a host have the same.
-    pub(crate) known_defects: Arc<Mutex<BTreeSet<String>>>,
-}
 
 /// One database's task.
 pub(crate) struct Driver {
@@ -348,23 +332,4 @@ pub(crate) fn with_wal(path: &Path) -> (PathBuf, PathBuf) {
     let mut wal = path.clone().into_os_string();
     wal.push("-wal");
     (path, wal.into())
-}
-
-/// The state that a head names.
-pub(super) fn position_of(head: &Head) -> Position {
-    Position { lineage: Lineage(head.lineage), txid: Txid(head.txid), checksum: Checksum(head.checksum) }
-}
-
-/// How a session ends by an error of capture.
-pub(super) fn end_of(error: CaptureError) -> End {
-    match error {
-        CaptureError::Discontinuity(discontinuity) => {
-            End::Reclaim { reason: discontinuity.reason(), error: discontinuity.to_string() }
-        }
-        CaptureError::Encode(error) => {
-            End::Reclaim { reason: "encode", error: format!("cannot encode the captured transactions: {error}") }
-        }
-        CaptureError::Unusable(OpenError::Missing { .. } | OpenError::Empty { .. }) => End::Missing(error.to_string()),
-        CaptureError::Busy | CaptureError::Unusable(_) => End::Unusable(error.to_string()),
-    }
 }

@@ -4,7 +4,9 @@ mod answers;
 mod attend;
 mod cluster;
 mod cluster_error;
+mod config;
 mod driver;
+mod end;
 mod other_copy;
 mod outbox;
 mod refresh_clock;
@@ -16,6 +18,7 @@ mod waiting;
 
 pub(crate) use attend::attend;
 pub(crate) use cluster::Cluster;
-pub(crate) use driver::{Driver, DriverConfig, with_wal};
+pub(crate) use config::DriverConfig;
+pub(crate) use driver::{Driver, with_wal};
 pub(crate) use refresh_clock::refresh_clock;
 pub(crate) use shared::Shared;

@@ -23,13 +23,14 @@ use seawall_proto::position::{Epoch, PageNumber, Position, Txid};
 use seawall_proto::v1::AppendResponse;
 
 use super::cluster::{Cluster, Link};
-use super::driver::DriverConfig;
+use super::config::DriverConfig;
+use super::end::{End, Suspended};
 use super::outbox::Outbox;
 use super::shared::Shared;
 use super::source::{Source, Step};
 use super::waiting::Waiting;
 use crate::Receipt;
-use crate::capture::{Discontinuity, SuspendedCapture};
+use crate::capture::Discontinuity;
 use crate::status::DatabaseState;
 
 /// A stream without an answer for this long, although something is in flight, is abandoned.
@@ -44,35 +45,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The reason for claiming again when the nodes' copies are wrong.
 pub(super) const QUARANTINED: &str = "quarantined";
-
-/// How shipping with one claim ended.
-#[derive(Debug)]
-pub(super) enum End {
-    /// There is no database file.
-    Missing(String),
-    /// The database can't be read.
-    Unusable(String),
-    /// Claim and compare again.
-    Reclaim { reason: &'static str, error: String },
-    /// Another agent has claimed the database.
-    Fenced(String),
-    /// The cluster follows another copy of it.
-    OtherCopy,
-    /// It was claimed in the wrong cluster.
-    OtherCluster,
-    /// Nobody has the database open, and everything is acknowledged.
-    Suspended(Box<Suspended>),
-}
-
-/// What a claim needs to continue once the database is opened again.
-#[derive(Debug)]
-pub(super) struct Suspended {
-    pub(super) capture: Arc<SuspendedCapture>,
-    pub(super) head: Position,
-    pub(super) epoch: Epoch,
-    /// When the database was last compared with what was captured; `None` if this agent has not done so yet.
-    pub(super) scrubbed: Option<Instant>,
-}
 
 /// What a session starts with.
 pub(super) struct Claim {

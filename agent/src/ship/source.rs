@@ -12,7 +12,6 @@ use seawall_proto::segment::{EncodeError, SegmentEncoder, SegmentHeader, Segment
 use seawall_proto::state::PageVector;
 use seawall_proto::v1::{Head, WalPosition};
 
-use super::driver::position_of;
 use crate::AgentSizes;
 use crate::capture::{
     Base, Capture, CaptureError, Discontinuity, Look, Obstacle, Progress, Resumption, Resync, Sink, SuspendedCapture,
@@ -435,4 +434,9 @@ impl Source {
         let pages = u32::try_from(self.step_bytes).unwrap_or(u32::MAX) / self.capture.page_size().bytes();
         self.capture.scrub(first, pages.max(1))
     }
+}
+
+/// The state that a head names.
+pub(super) fn position_of(head: &Head) -> Position {
+    Position { lineage: Lineage(head.lineage), txid: Txid(head.txid), checksum: Checksum(head.checksum) }
 }

@@ -12,8 +12,8 @@ use seawall_proto::v1::{ClaimRequest, Head};
 
 use super::Driver;
 use crate::ship::cluster_error::ClusterError;
+use crate::ship::end::End;
 use crate::ship::other_copy::{self, IdentifiedFile};
-use crate::ship::session::End;
 use crate::status::DatabaseState;
 
 /// The pause between attempts to claim.

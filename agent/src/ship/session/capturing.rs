@@ -12,7 +12,7 @@ use seawall_proto::position::PageNumber;
 
 use super::{End, SLOW_POLL, Session};
 use crate::capture::CaptureError;
-use crate::ship::driver::end_of;
+use crate::ship::end::end_of;
 use crate::ship::source::{HoldOutcome, Source, Step};
 
 /// How often the whole database is compared with what was captured.
