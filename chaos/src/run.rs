@@ -12,7 +12,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use crate::finale;
-use crate::history::{Event, Recorder};
+use crate::history::{Event, Limits, Recorder};
 use crate::logs::{Said, said, tells_of_disturbance};
 use crate::machines;
 use crate::net::Network;
@@ -23,7 +23,6 @@ use crate::scenario::{Scenario, schedule};
 use crate::service::Service;
 use crate::stage::{Agent, Stage};
 use crate::tool::Tool;
-use crate::verdict::Limits;
 use crate::watch::{Stopper, sample, supervise};
 
 /// The name of the history file in a run's directory.

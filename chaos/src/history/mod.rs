@@ -2,12 +2,14 @@
 
 mod event;
 mod generation;
+mod limits;
 mod live;
 mod reader;
 mod recorder;
 
 pub use event::{Event, Position, Promise, Recorded, RestoredContent, Wanted};
 pub(crate) use generation::Generation;
+pub use limits::{Growth, Limits};
 pub use live::Seen;
 pub use reader::{ReadError, Reader};
 pub use recorder::Recorder;

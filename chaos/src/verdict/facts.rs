@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::limits::Limits;
 use super::lineages::Lineages;
 use super::machines::Machines;
 use super::outcome::{Counts, Recovery};
 use super::rights::Rights;
 use super::source::{Rest, Source};
-use crate::history::{Event, Position, Promise, Recorded, RestoredContent, Wanted};
+use crate::history::{Event, Limits, Position, Promise, Recorded, RestoredContent, Wanted};
 
 /// The line and time of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

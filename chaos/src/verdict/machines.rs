@@ -122,9 +122,9 @@ fn chain_at(chains: &[u64], seq: u64) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Judge, Limits, Verdict};
+    use super::super::{Judge, Verdict};
     use super::*;
-    use crate::history::{Position, Promise, Recorded, RestoredContent, Wanted};
+    use crate::history::{Limits, Position, Promise, Recorded, RestoredContent, Wanted};
 
     fn database() -> String {
         "app".to_owned()

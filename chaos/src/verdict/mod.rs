@@ -3,7 +3,6 @@
 
 mod copies;
 mod facts;
-mod limits;
 mod lineages;
 mod machines;
 mod membership;
@@ -25,7 +24,6 @@ mod tests;
 mod writers;
 
 use facts::Facts;
-pub use limits::{Growth, Limits};
 pub use outcome::{CommitTimes, Counts, Property, Recovery, Verdict, Violation};
 
 use crate::history::Recorded;

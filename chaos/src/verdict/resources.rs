@@ -1,6 +1,6 @@
 //! No process leaks memory, descriptors or disk space.
 //!
-//! No value may exceed its cap. In addition, each life of at least [`Limits::leak_after_ms`](super::Limits) with at
+//! No value may exceed its cap. In addition, each life of at least [`Limits::leak_after_ms`](crate::history::Limits) with at
 //! least 32 samples is divided into quarters by time. The medians of the second, third and last quarter are compared.
 //! The first one is ignored, because caches fill and files are opened then. There is a leak if, from the second quarter
 //! to the last, the value
@@ -16,8 +16,8 @@
 //! what the applications write, and so do the nodes' images. The floor for disk space is above that.
 
 use super::facts::{At, Facts, Sample};
-use super::limits::Growth;
 use super::outcome::{Property, Violation};
+use crate::history::Growth;
 
 /// With fewer samples than this (eight in each quarter), medians mean nothing.
 const SAMPLES_AT_LEAST: usize = 32;
@@ -123,9 +123,9 @@ fn violation(at: At, what: String, evidence: Vec<u64>) -> Violation {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Judge, Limits, Verdict};
+    use super::super::{Judge, Verdict};
     use super::*;
-    use crate::history::{Event, Recorded};
+    use crate::history::{Event, Limits, Recorded};
 
     const MIB: u64 = 1 << 20;
 

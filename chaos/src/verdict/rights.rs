@@ -3,9 +3,8 @@
 //! once.)
 
 use super::facts::{At, Database, Facts};
-use super::limits::Limits;
 use super::outcome::{Property, Violation};
-use crate::history::Event;
+use crate::history::{Event, Limits};
 
 /// Words that show that a refusal is about missing rights.
 const ABOUT: [&str; 2] = ["token", "certificate"];

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Limits;
-use crate::history::{Event, Position, Promise, Recorded, RestoredContent, Wanted};
+use crate::history::{Event, Limits, Position, Promise, Recorded, RestoredContent, Wanted};
 
 pub(super) const DATABASE: &str = "app";
 pub(super) const APPLICATIONS: [&str; 2] = ["one", "two"];

@@ -12,6 +12,7 @@ pub mod replacement;
 pub mod source;
 pub mod sqlite;
 mod transactions;
+mod undisturbed;
 mod workload;
 
 pub use program::{Application, ApplicationOptions, ApplicationRemains};

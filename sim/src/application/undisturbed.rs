@@ -2,7 +2,7 @@
 //!
 //! Source: Seawall's guarantees, "The application is left alone".
 
-use crate::application::profile::{Action, Profile};
+use super::profile::{Action, Profile};
 
 /// Below this many frames, the agent leaves checkpoints to the application. By default, SQLite does not checkpoint a
 /// shorter WAL either.
@@ -14,7 +14,7 @@ const LARGEST: u32 = 1_000;
 ///
 /// # Errors
 /// If it is too long.
-pub fn check_wal(profile: &Profile, bytes: u64, limit: u64) -> Result<(), String> {
+pub(super) fn check_wal(profile: &Profile, bytes: u64, limit: u64) -> Result<(), String> {
     if profile.readers > 0 || profile.autocheckpoint == 0 {
         // It would grow without an agent too.
         return Ok(());
@@ -31,7 +31,7 @@ pub fn check_wal(profile: &Profile, bytes: u64, limit: u64) -> Result<(), String
 ///
 /// # Errors
 /// If the application itself cannot have locked it.
-pub fn check_locked(profile: &Profile, action: Action) -> Result<(), String> {
+pub(super) fn check_locked(profile: &Profile, action: Action) -> Result<(), String> {
     // Readers can block these.
     let is_exclusive = matches!(action, Action::Checkpoint(_) | Action::Vacuum);
     if profile.writers > 1 || (is_exclusive && profile.readers > 0) {

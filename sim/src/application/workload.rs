@@ -12,7 +12,7 @@ use super::profile::Action;
 use super::source::Source;
 use super::sqlite::{self, SourceError};
 use super::transactions;
-use crate::oracles::undisturbed;
+use super::undisturbed;
 use crate::random::Random;
 use crate::world;
 

@@ -20,7 +20,6 @@ pub mod restored_equals_source;
 pub mod retention;
 pub mod slow_links;
 pub mod taken_over;
-pub mod undisturbed;
 pub mod watermark;
 pub mod whole_objects;
 

@@ -20,26 +20,12 @@ use super::error::{OpenLogError, ReadLogError};
 use super::inspection::LogInspection;
 use super::marks::MAX_VOTE;
 use super::memory::{Done, Found, Memory, Op};
+use super::options::LogOptions;
 use super::pins::{LogFilePin, PinView};
 use super::recovery::recover;
 use super::shared::Shared;
 use super::state::LogState;
 use super::writer::{BATCH_BYTES, Writer};
-
-/// Sizes of the log file.
-#[derive(Clone, Copy, Debug)]
-pub struct LogOptions {
-    /// A piece is sealed once it has this many bytes.
-    pub piece_bytes: u64,
-    /// How many bytes of written payloads stay in memory.
-    pub cache_bytes: usize,
-}
-
-impl Default for LogOptions {
-    fn default() -> Self {
-        Self { piece_bytes: 64 << 20, cache_bytes: 32 << 20 }
-    }
-}
 
 /// The log file. Clones share it; dropping the last one stops its writer.
 #[derive(Clone)]

@@ -12,9 +12,9 @@ use seawall_host::probe::{mutant, sometimes};
 
 use super::cache::PayloadCache;
 use super::entry::{LogEntry, LogId};
-use super::file::LogOptions;
 use super::index::{PieceIndex, Row};
 use super::marks::Marks;
+use super::options::LogOptions;
 use super::piece::{OpenPiece, SealedPiece};
 use super::record::{MAX_META, PayloadLocation};
 use super::recovery::Recovered;

@@ -10,6 +10,7 @@ mod index;
 mod inspection;
 mod marks;
 mod memory;
+mod options;
 mod piece;
 mod pins;
 mod record;
@@ -20,7 +21,8 @@ mod writer;
 
 pub use entry::{EntryHead, InvalidLogId, LogEntry, LogId};
 pub use error::{DamagedPayload, OpenLogError, ReadLogError};
-pub use file::{LogFile, LogOptions};
+pub use file::LogFile;
 pub use inspection::{InspectedEntry, LogInspection};
+pub use options::LogOptions;
 pub use pins::{LogFilePin, PinView};
 pub use state::{Identity, LogState};

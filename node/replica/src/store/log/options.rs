@@ -1,0 +1,16 @@
+//! Sizes of the log file.
+
+/// Sizes of the log file.
+#[derive(Clone, Copy, Debug)]
+pub struct LogOptions {
+    /// A piece is sealed once it has this many bytes.
+    pub piece_bytes: u64,
+    /// How many bytes of written payloads stay in memory.
+    pub cache_bytes: usize,
+}
+
+impl Default for LogOptions {
+    fn default() -> Self {
+        Self { piece_bytes: 64 << 20, cache_bytes: 32 << 20 }
+    }
+}
