@@ -28,8 +28,8 @@ import threading
 import time
 import urllib.request
 
-# Nodes create the files of new images after half a minute.
-SETTLE_SECONDS = 45
+# Nodes create the files of new images after half a minute, and verify the first uploads within a minute and a half.
+SETTLE_SECONDS = 100
 QUIET_SECONDS = 20
 WRITE_SECONDS = 8
 TICKS = os.sysconf("SC_CLK_TCK")

@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """Measures what a destination that stays away costs the nodes: one agent and three nodes, on this machine, with real processes.
 
-    node/benches/outage.py --seawall target/release/seawall --entries 1200000
+    node/benches/outage.py --seawall target/release/seawall --commits 1200000
+    node/benches/outage.py --commits 17280000 --step 2160000 --rate 20000     # two days at 100 a second
 
-The destination's directory vanishes, and small databases are written in turns, so that almost every commit is an entry of the log.
-That is the worst case, and as fast as it goes: 360 000 entries are an hour at 100 commits a second. At each step, a follower is killed
+The destination's directory vanishes, and small databases are written in turns, so that as many commits as possible are entries of their
+own in the log, which is the worst case. 360 000 commits are an hour at 100 a second. At each step, a follower is killed
 and started again. In the end the destination comes back, and each database is restored from it and compared. Needs Python 3.9 and Linux.
 """
 
@@ -21,7 +22,7 @@ import time
 from crowd import NAME, Cluster, answer, create, disk_usage, wait_for
 
 DATABASES = 50
-HEAD = ("entries", "destination", "memory of a node: now, peak", "its disk", "killed → ready again", "peak memory of that start")
+HEAD = ("commits", "entries", "destination", "memory of a node: now, peak", "its disk", "killed → ready again", "peak memory of that start")
 
 
 def megabytes(process, key):
@@ -34,13 +35,12 @@ def applied(cluster):
     return max((node.get("applied") or 0 for node in cluster.status().get("nodes", [])), default=0)
 
 
-def write_until(cluster, connections, entries, rate):
-    while applied(cluster) < entries:
-        began = time.monotonic()
-        for number in range(5 * rate):
-            if number % DATABASES == 0:
-                time.sleep(max(0.0, began + number / rate - time.monotonic()))
-            connections[number % DATABASES].execute("UPDATE event SET what = hex(randomblob(50))")
+def write(connections, commits, rate):
+    began = time.monotonic()
+    for number in range(commits):
+        if number % DATABASES == 0:
+            time.sleep(max(0.0, began + number / rate - time.monotonic()))
+        connections[number % DATABASES].execute("UPDATE event SET what = hex(randomblob(50))")
 
 
 def measure(cluster):
@@ -83,8 +83,8 @@ def compare(cluster, connections):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seawall", default="target/release/seawall", type=os.path.abspath)
-    parser.add_argument("--entries", type=int, default=1_200_000)
-    parser.add_argument("--step", type=int, default=240_000, help="entries between two rows")
+    parser.add_argument("--commits", type=int, default=1_200_000)
+    parser.add_argument("--step", type=int, default=240_000, help="commits between two rows")
     parser.add_argument("--rate", type=int, default=4000, help="commits a second; if the nodes take fewer, several share an entry")
     chosen = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="seawall-outage-") as directory:
@@ -101,9 +101,9 @@ def main():
             upload_all(cluster)
             backups.rename(directory / "away")
             print(f"| {' | '.join(HEAD)} |\n{'| --- ' * len(HEAD)}|")
-            for entries in range(0, chosen.entries + 1, chosen.step):
-                write_until(cluster, connections, entries, chosen.rate)
-                print(f"| {' | '.join(measure(cluster))} |", flush=True)
+            for commits in range(0, chosen.commits + 1, chosen.step):
+                write(connections, chosen.step if commits else 0, chosen.rate)
+                print(f"| {commits} | {' | '.join(measure(cluster))} |", flush=True)
             (directory / "away").rename(backups)
             began = time.monotonic()
             upload_all(cluster)
