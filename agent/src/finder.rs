@@ -234,7 +234,8 @@ impl Finder {
         if self.searches.iter().any(|search| search.database(&path).is_some() || search.goes_into(&path)) {
             tracing::warn!(
                 path = %path.display(),
-                "not following a symbolic link: if it leads to databases that are not found otherwise, list it by itself"
+                "skipping a symbolic link or special file: if it leads to databases that are not found otherwise, list \
+                 it by itself"
             );
             self.links.insert(path);
         }

@@ -122,7 +122,7 @@ impl Driver {
                 End::OtherCluster => {
                     tracing::warn!(
                         database = %self.config.name,
-                        "the database was shipped to the wrong cluster; switching to the right one"
+                        "another cluster has taken the place of the one that the database was shipped to: switching to it"
                     );
                     self.take_over = self.config.take_over;
                     self.shared.update(|status| status.epoch = Epoch::default());

@@ -68,7 +68,7 @@ fn a_new_release_is_searched_but_a_link_in_it_is_not_followed() {
 
     link("private.db", "two/db/b.db");
     wait_for("the link is noticed", TIMEOUT, || {
-        fs::read_to_string(machine.join("run.log")).unwrap().contains("not following a symbolic link")
+        fs::read_to_string(machine.join("run.log")).unwrap().contains("skipping a symbolic link")
     });
     assert!(!seawall_in(&machine, &["sync", "b.db"]).status.success());
     assert!(process.terminate(TIMEOUT).success());

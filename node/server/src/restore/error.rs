@@ -59,7 +59,7 @@ pub enum RestoreError {
     },
     /// Several lineages continued at the same time.
     #[error(
-        "{origin} has several lineages of this database that continued side by side. Choose one with --lineage:{}",
+        "{origin} has several lineages of this database, and none is clearly the newest. Choose one with --lineage:{}",
         list(lineages)
     )]
     Forked {

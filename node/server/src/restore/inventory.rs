@@ -49,7 +49,7 @@ impl Stored {
     pub fn fork(&self) -> Option<String> {
         (!self.competing.is_empty()).then(|| {
             let lineages = self.competing.join("; ");
-            format!("several machines wrote it at the same time, and this shows the one that began last: {lineages}")
+            format!("none of its lineages is clearly the newest, and this shows the one that began last: {lineages}")
         })
     }
 
