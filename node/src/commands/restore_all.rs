@@ -34,12 +34,15 @@ pub(super) async fn restore_all(
     json: bool,
 ) -> Result<(), CommandError> {
     let progress = TerminalProgress::new();
-    let databases = find(locations, &progress).await?;
+    let known = find(locations, &progress).await?;
+    let databases = &known | &only_behind(locations, &progress).await;
     if databases.is_empty() && !options.if_replica_exists {
         let locations: Vec<String> = locations.iter().map(BackupLocation::url).collect();
         return Err(CommandError::failure(nothing_at(&locations.join(" and "))));
     }
-    let files = files(&options.output, &databases);
+    let mut files = files(&options.output, &databases);
+    // The others may have to wait for a destination.
+    files.sort_by_key(|(database, _)| !known.contains(*database));
     let outcomes = carry_out(locations, &files, options, &progress, json).await;
     progress.end();
     let outcomes = outcomes?;
@@ -80,15 +83,18 @@ async fn find(
         return Err(CommandError::failure(failures.join("\n")));
     }
     failures.iter().for_each(|failure| progress.warn(&format!("{failure}; continuing without it")));
-    // After a loss, a cluster knows a database only once its agent is back.
-    if let [BackupLocation::Cluster { nodes, options, .. }] = locations {
-        let (backups, failures) = backups_of(nodes, options).await;
-        databases.extend(backups);
-        for failure in failures {
-            progress.warn(&format!("{failure}; databases that no node knows may be left out"));
-        }
-    }
     Ok(databases)
+}
+
+/// If the only place is a cluster: the databases that only its destinations have. After a loss, a cluster knows a
+/// database only once its agent is back.
+async fn only_behind(locations: &[BackupLocation], progress: &TerminalProgress) -> BTreeSet<DatabaseName> {
+    let [BackupLocation::Cluster { nodes, options, .. }] = locations else { return BTreeSet::new() };
+    let (databases, failures) = backups_of(nodes, options).await;
+    for failure in failures {
+        progress.warn(&format!("{failure}; databases that no node knows may be left out"));
+    }
+    databases.into_iter().collect()
 }
 
 /// Where each database goes, or why it cannot.

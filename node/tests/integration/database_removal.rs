@@ -78,3 +78,18 @@ fn a_removed_database_leaves_nothing_behind_and_can_come_again() {
         assert_eq!(application::read_commits(&restored), 20, "{source}");
     }
 }
+
+#[test]
+fn a_removed_database_is_not_among_all_of_the_cluster_although_its_backups_stay() {
+    let mut cluster = Cluster::new(1, "");
+    cluster.ship();
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.take_agent().terminate(TIMEOUT);
+    wait_for("the removal", TIMEOUT, || remove(&cluster, &["--after", "0s"]).is_ok());
+    wait_for("no database", TIMEOUT, || databases(&cluster).is_empty());
+    let all = cluster.path("all");
+    let restore_all = |source: &str| seawall(["restore", "--all", "-o", all.to_str().unwrap(), source]);
+    let output = restore_all(&format!("seawall://{}", cluster.address(0)));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("no database found"), "{output:?}");
+    assert!(restore_all(&format!("file://{}", cluster.path("one").display())).status.success());
+}

@@ -4,6 +4,7 @@
 mod backups;
 mod described;
 mod news;
+mod patience;
 mod pieces;
 
 use std::io;
@@ -12,9 +13,8 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use seawall_destination::Destination;
+use parking_lot::Mutex;
 use seawall_host::probe::sometimes;
-use seawall_host::time;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::{Level, ObjectName};
@@ -27,9 +27,10 @@ use seawall_replica::store::image::ImageStore;
 use tonic::{Request, Response, Status};
 
 use self::described::Described;
+use self::patience::Patience;
 use self::pieces::{GROUP_BYTES, PieceStream, described, group, window};
 use crate::fanout::Destinations;
-use crate::restore::{DestinationSource, Origins, RestoreSource, SourceObject, add_origins, list_all, list_segments};
+use crate::restore::{DestinationSource, Origins, RestoreSource, SourceObject, add_origins};
 use crate::security::Caller;
 
 /// The name under which a node offers its own image and log.
@@ -44,13 +45,6 @@ const STALE_READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for a new leader, if there is none.
 const ELECTION_TIME: Duration = Duration::from_secs(3);
 
-/// A destination that has not listed its objects after this long counts as unreachable, so that the answer about the
-/// others does not wait for ever.
-const LIST_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Why a node cannot send a destination's objects.
-const ENCRYPTED: &str = "its objects are encrypted, and nodes have no identity: restore from its URL with --identity";
-
 /// Records to read from the position log at a time.
 const RECORDS_AT_ONCE: usize = 4096;
 
@@ -63,6 +57,7 @@ pub struct RestoreService {
     images: ImageStore,
     destinations: Destinations,
     described: Described,
+    patience: Mutex<Patience>,
 }
 
 impl RestoreService {
@@ -73,7 +68,7 @@ impl RestoreService {
         destinations: Destinations,
     ) -> v1::restore_server::RestoreServer<Self> {
         let described = Described::new(replica.clone());
-        let service = Self { replica, images, destinations, described };
+        let service = Self { replica, images, destinations, described, patience: Mutex::default() };
         v1::restore_server::RestoreServer::new(service).max_encoding_message_size(seawall_proto::MAX_MESSAGE_BYTES)
     }
 
@@ -255,22 +250,6 @@ impl RestoreService {
     }
 }
 
-/// The objects and origins of a database at a destination, or why a node cannot serve them. If the database `is_known`
-/// to the cluster, it has some there.
-async fn list_readable(
-    destination: &dyn Destination,
-    name: &DatabaseName,
-    is_known: bool,
-) -> Result<(Vec<(ObjectName, u64)>, Origins), String> {
-    if destination.encryption().is_none() {
-        return list_all(destination, name, &Origins::new()).await.map_err(|error| error.to_string());
-    }
-    if is_known || !list_segments(destination, name).await.map_err(|error| error.to_string())?.is_empty() {
-        return Err(ENCRYPTED.to_owned());
-    }
-    Ok(Default::default())
-}
-
 fn parse_database(name: &str) -> Result<DatabaseName, Status> {
     name.parse()
         .map_err(|error: seawall_proto::database_name::InvalidDatabaseName| Status::invalid_argument(error.to_string()))
@@ -306,15 +285,7 @@ impl v1::restore_server::Restore for RestoreService {
         if request.include_destinations {
             let destinations = self.destinations.list();
             let is_known = answer.head.is_some();
-            let listings = destinations.iter().map(|named| {
-                let name = &name;
-                async move {
-                    let listing = list_readable(named.destination.as_ref(), name, is_known);
-                    let listing = time::timeout(LIST_TIMEOUT, listing).await;
-                    let late = |_| Err(format!("it did not list its objects within {LIST_TIMEOUT:?}"));
-                    (named, listing.unwrap_or_else(late))
-                }
-            });
+            let listings = destinations.iter().map(async |named| (named, self.list(named, &name, is_known).await));
             let mut found = Origins::new();
             for (named, listing) in futures::future::join_all(listings).await {
                 match listing {

@@ -1,32 +1,59 @@
-//! Lists the databases that only the destinations have.
+//! Lists what the destinations have.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
-use seawall_destination::NamedDestination;
-use seawall_host::time;
+use seawall_destination::{Destination, NamedDestination};
+use seawall_host::time::{self, Instant};
+use seawall_proto::database_name::DatabaseName;
+use seawall_proto::object_name::ObjectName;
 use seawall_proto::v1::ListBackupsResponse;
 
 use super::RestoreService;
-use crate::restore::find_databases;
+use crate::restore::{Origins, find_databases, list_all, list_segments};
 use crate::security::Caller;
 
-/// How long a destination may take. A restore of what the nodes have waits for it.
+/// How long a destination may take to list all databases. A restore of what the nodes have waits for it.
 const LIST_TIMEOUT: Duration = Duration::from_secs(20);
+/// Why a node cannot send a destination's objects.
+const ENCRYPTED: &str = "its objects are encrypted, and nodes have no identity: restore from its URL with --identity";
 /// Names in one message.
 const NAMES_AT_ONCE: usize = 1000;
 
+/// The segments of a database with their sizes, and the origins of their lineages.
+type Listed = (Vec<(ObjectName, u64)>, Origins);
+
 impl RestoreService {
-    /// The messages that list them, as far as `caller` may see them.
+    /// The objects and origins of a database at a destination, or why there are none to be read.
+    pub(super) async fn list(
+        &self,
+        named: &NamedDestination,
+        name: &DatabaseName,
+        is_known: bool,
+    ) -> Result<Listed, String> {
+        let limit = self.patience.lock().limit(&named.name, Instant::now());
+        let Ok(listed) = time::timeout(limit, list_readable(&*named.destination, name, is_known)).await else {
+            self.patience.lock().timed_out(&named.name, limit, Instant::now());
+            return Err(format!("it did not list its objects within {limit:?}"));
+        };
+        self.patience.lock().answered(&named.name);
+        listed
+    }
+
+    /// The messages that list the databases that only destinations have, as far as `caller` may see them.
     pub(super) async fn backups(&self, caller: &Caller) -> Vec<ListBackupsResponse> {
         let destinations = self.destinations.list();
         let list = async |named: &NamedDestination| {
             let mut found = BTreeMap::new();
-            let failure = match time::timeout(LIST_TIMEOUT, find_databases(&*named.destination, &mut found)).await {
+            let mut failure = match time::timeout(LIST_TIMEOUT, find_databases(&*named.destination, &mut found)).await {
                 Ok(listed) => listed.err().map(|error| error.to_string()),
                 Err(time::Elapsed) => Some(format!("it did not list all of its objects within {LIST_TIMEOUT:?}")),
             };
+            found.retain(|name, _| self.is_unknown(name) && caller.is_for(name));
+            if named.destination.encryption().is_some() && !found.is_empty() {
+                (found, failure) = (BTreeMap::new(), Some(ENCRYPTED.to_owned()));
+            }
             (found, failure.map(|cause| (named.name.clone(), cause)))
         };
         let (mut found, mut failures) = (BTreeSet::new(), ListBackupsResponse::default());
@@ -34,10 +61,29 @@ impl RestoreService {
             found.extend(databases.into_keys());
             failures.unreachable.extend(failure);
         }
-        found.retain(|name| self.replica.database(name).is_none_or(|view| view.head.txid == 0));
         let mut names: Vec<String> = found.iter().map(ToString::to_string).collect();
         caller.retain(&mut names, String::as_str);
         let message = |names: &[String]| ListBackupsResponse { databases: names.to_vec(), ..Default::default() };
         names.chunks(NAMES_AT_ONCE).map(message).chain([failures]).collect()
     }
+
+    /// Whether the cluster has nothing of a database, although nobody has removed it.
+    fn is_unknown(&self, name: &DatabaseName) -> bool {
+        match self.replica.database(name) {
+            Some(view) => view.head.txid == 0,
+            None => self.replica.removed_lineages(name).is_empty(),
+        }
+    }
+}
+
+/// The objects and origins of a database at a destination, or why a node cannot serve them. If the database `is_known`
+/// to the cluster, it has some there.
+async fn list_readable(destination: &dyn Destination, name: &DatabaseName, is_known: bool) -> Result<Listed, String> {
+    if destination.encryption().is_none() {
+        return list_all(destination, name, &Origins::new()).await.map_err(|error| error.to_string());
+    }
+    if is_known || !list_segments(destination, name).await.map_err(|error| error.to_string())?.is_empty() {
+        return Err(ENCRYPTED.to_owned());
+    }
+    Ok(Default::default())
 }
