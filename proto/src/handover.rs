@@ -14,7 +14,7 @@ use crate::position::{Epoch, Lineage};
 pub struct Handover {
     /// The lineage, which is the same before and after.
     pub lineage: Lineage,
-    /// An epoch in which the new copy was followed. Later handovers have higher ones.
+    /// Orders the handovers: usually an epoch in which the new copy was followed.
     pub epoch: Epoch,
     /// The copy that was followed before; 0 if that is not known.
     pub from: u64,

@@ -18,7 +18,7 @@ use super::ask::{RESPONSE_TIMEOUT, ask, origins_of};
 use super::client_args::Client;
 use super::error::CommandError;
 use super::found_before::{found_before, is_kept};
-use super::outdated::lost_by_recovery;
+use super::outdated::{lost_by_recovery, refuse_left_behind};
 use super::overlooked::{has_file_name, overlooked_backups};
 use super::progress::TerminalProgress;
 use super::restore_sources::{BackupLocation, destinations, source_of};
@@ -35,10 +35,13 @@ const HEADER_BYTES: usize = 108;
 
 /// Restores every missing database that has a backup, to its newest state. On a single machine, a deleted database that
 /// only a pattern would find stays deleted, unless its whole directory is gone. `identities` decrypt backups.
+///
+/// Fails before it restores anything if a file is out of date, unless its database is in `new_lineage`.
 pub(super) async fn restore_missing(
     config: &RunConfig,
     node: &Node,
     identities: Option<Identities>,
+    new_lineage: &[DatabaseName],
 ) -> Result<(), CommandError> {
     let nodes = config.agent.cluster.clone();
     let client = Client::open(&config.agent.client).await?;
@@ -47,13 +50,15 @@ pub(super) async fn restore_missing(
     let mut wanted = config.agent.databases.clone();
     let mut patience = LISTING_TIMEOUT;
     let has_others = config.machines.is_some();
-    // This can take long, and is rarely needed: most starts lack nothing.
+    // Without a majority, this takes long.
     let caught_up = OnceCell::new();
     let is_current = async || *caught_up.get_or_init(|| node.replica().catch_up(CATCH_UP_TIMEOUT)).await;
     if !config.agent.searches.is_empty() {
         let is_known = !has_others || is_current().await;
         wanted.extend(found_before(config, node.replica(), is_known, &locations, &mut patience).await?);
     }
+    let unchosen = wanted.iter().filter(|database| !new_lineage.contains(&database.name));
+    refuse_left_behind(node, unchosen, async || !has_others || is_current().await).await?;
     patience = patience.min(RESPONSE_TIMEOUT);
     let successor = node.successor();
     for DatabaseConfig { path, name } in &wanted {
@@ -211,7 +216,7 @@ mod tests {
 
     #[tokio::test]
     #[allow(clippy::disallowed_methods)]
-    async fn a_machine_that_lacks_nothing_does_not_wait_for_the_others() {
+    async fn a_machine_with_a_new_file_does_not_wait_for_the_others() {
         seawall_host::real::install();
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("app.db"), "not blank").unwrap();
@@ -221,7 +226,7 @@ mod tests {
         config.machines.as_ref().unwrap().join(&mut config.node, Some(&machines[0])).await.unwrap();
         let parts = NodeParts::new(&config.node, SledKv::opener()).unwrap();
         let node = Node::start(config.node.clone(), parts).await.unwrap();
-        let restored = time::timeout(CATCH_UP_TIMEOUT / 2, restore_missing(&config, &node, None)).await;
+        let restored = time::timeout(CATCH_UP_TIMEOUT / 2, restore_missing(&config, &node, None, &[])).await;
         assert!(restored.is_ok_and(|restored| restored.is_ok()));
     }
 

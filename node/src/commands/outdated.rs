@@ -1,11 +1,12 @@
 //! Notices that there is a newer state than this machine has, before an application starts with the old one.
 
 use std::path::Path;
+use std::pin::pin;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use prost::Message;
-use seawall_host::time::Instant;
+use seawall_host::time::{self, Instant};
 use seawall_host::{local, process, task};
 use seawall_proto::FILE_NOTE;
 use seawall_proto::database_name::DatabaseName;
@@ -13,18 +14,22 @@ use seawall_proto::position::{Lineage, Txid};
 use seawall_proto::v1::FileNote;
 use seawall_replica::consensus::Replica;
 use seawall_replica::state::DatabaseView;
+use seawall_server::fanout::{CopyStatus, FollowedCopy};
 use seawall_server::node::Node;
 use seawall_server::restore::SearchScope;
 
 use super::ask::ask;
 use super::error::CommandError;
-use super::former_file::paths_of;
 use super::restore_sources::BackupLocation;
-use crate::config::RunConfig;
+use crate::config::{DatabaseConfig, RunConfig};
 
 /// A destination that takes longer to show its fences does not delay the application any more. The first upload finds its fence.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long destinations may take in all to say which files are out of date.
+const ASK_TIMEOUT: Duration = Duration::from_secs(20);
 const LOOKS_AT_ONCE: usize = 16;
+/// How many outdated files a message names.
+const NAMED: usize = 10;
 
 /// Fails if another machine has continued a database of this single one, as when a deploy is rolled back to an old disk.
 pub(super) async fn refuse_replaced(config: &RunConfig, node: &Node) -> Result<(), CommandError> {
@@ -46,11 +51,7 @@ pub(super) async fn refuse_replaced(config: &RunConfig, node: &Node) -> Result<(
         }
     }
     if let Some((database, cause)) = silent {
-        tracing::warn!(
-            %database, cause,
-            "starting the application, although it is not certain that no other machine has taken over: the first \
-             upload will tell"
-        );
+        warn_of_doubt(&database, &cause);
     }
     Ok(())
 }
@@ -58,45 +59,75 @@ pub(super) async fn refuse_replaced(config: &RunConfig, node: &Node) -> Result<(
 fn out_of_date(config: &RunConfig, name: &DatabaseName, by: &str) -> CommandError {
     CommandError::failure(format!(
         "the application was not started, because `{name}` is out of date here: {by}, and has committed since. To \
-         continue with the newest state, delete the database and {directory}. To keep this copy instead, stop the other \
-         machine, and delete only {directory}",
+         continue with the newest state, move {directory} and all databases aside: the others may be out of date too. \
+         To keep these copies instead, stop the other machine, delete only {directory}, and start once with \
+         --new-lineage for each database",
         directory = config.node.data_dir.display()
     ))
 }
 
-/// Fails if the other machines have gone on from a file that this one still has, as when it comes back after the
-/// application has moved. Databases in `new_lineage` are meant to become the newest state.
+/// Fails if the history of one of `databases` has gone on from the file that is here, as when a machine comes back after
+/// its application has moved. If the cluster does not know a database, or this node lags, destinations are asked.
 pub(super) async fn refuse_left_behind(
-    config: &RunConfig,
-    replica: &Replica,
-    new_lineage: &[DatabaseName],
+    node: &Node,
+    databases: impl Iterator<Item = &DatabaseConfig>,
+    is_current: impl AsyncFn() -> bool,
 ) -> Result<(), CommandError> {
-    // If they do not answer, what this machine knows has to do.
-    replica.catch_up(LOOK_TIMEOUT).await;
-    for name in replica.databases().into_iter().filter(|name| !new_lineage.contains(name)) {
-        let Some(DatabaseView { file: Some(followed), agent_label, .. }) = replica.database(&name) else { continue };
-        let listed = config.agent.databases.iter().filter(|listed| listed.name == name).map(|it| it.path.clone());
-        for path in listed.chain(paths_of(&config.agent.searches, &name, Some(&agent_label))) {
-            let is_here = agent_label == format!("{}:{}", process::host_name(), path.display());
-            if !is_here && followed_as(&path).await.is_some_and(|copy| copy != followed.copy) {
-                return Err(CommandError::failure(format!(
-                    "the application was not started, because {path} is out of date: `{name}` has moved to \
-                     {agent_label}. To continue with the newest state, delete {path}, with its -wal and -shm. To keep \
-                     this copy instead, start once with --new-lineage {name}",
-                    path = path.display()
-                )));
+    let (destinations, deadline) = (&node.destinations().list(), Instant::now() + ASK_TIMEOUT);
+    let status = async |DatabaseConfig { path, name }: &DatabaseConfig| {
+        let Some(followed) = followed_as(path).await else { return CopyStatus::Current };
+        match (is_current().await, node.replica().database(name)) {
+            (true, Some(view)) => status_in(view, followed, path),
+            _ => time::timeout_at(deadline, followed.status(destinations, name)).await.unwrap_or(CopyStatus::Unknown),
+        }
+    };
+    let statuses = stream::iter(databases).map(async |database| (status(database).await, database));
+    let (mut statuses, mut outdated, mut unknown) = (pin!(statuses.buffered(LOOKS_AT_ONCE)), Vec::new(), None);
+    while let Some((status, DatabaseConfig { path, name })) = statuses.next().await {
+        match status {
+            CopyStatus::Superseded(label) => {
+                let label = if label.is_empty() { "another file" } else { &label };
+                outdated.push(format!("{} is out of date: `{name}` has moved to {label}", path.display()));
             }
+            CopyStatus::Unknown => unknown = Some(name),
+            CopyStatus::Current => {}
         }
     }
-    Ok(())
+    if outdated.is_empty() {
+        unknown.inspect(|name| warn_of_doubt(name, "no destination answers in time"));
+        return Ok(());
+    }
+    let more = outdated.len().saturating_sub(NAMED);
+    outdated.truncate(NAMED);
+    outdated.extend((more > 0).then(|| format!("so are {more} more")));
+    Err(CommandError::failure(format!(
+        "the application was not started, because {}. To continue with the newest state, move each such file aside, \
+         with its -wal and -shm: it may have commits that no backup has. To make a file the newest state instead, start \
+         once with --new-lineage DATABASE",
+        outdated.join("; ")
+    )))
 }
 
-/// The number under which a cluster has followed the file at `path`, unless something was restored to it since.
-async fn followed_as(path: &Path) -> Option<u64> {
+/// What the cluster says about the copy at `path`.
+fn status_in(view: DatabaseView, followed: FollowedCopy, path: &Path) -> CopyStatus {
+    let is_here = view.agent_label == format!("{}:{}", process::host_name(), path.display());
+    let is_followed = view.file.is_none_or(|file| file.copy == followed.copy);
+    if is_here || is_followed || view.recent_copies.contains(&followed.copy) {
+        CopyStatus::Current
+    } else {
+        CopyStatus::Superseded(view.agent_label)
+    }
+}
+
+/// The file at `path`, if a cluster has followed it.
+async fn followed_as(path: &Path) -> Option<FollowedCopy> {
     let path = path.to_owned();
     let note = task::blocking(move || local::attribute(&path, FILE_NOTE)).await.ok()??;
-    let FileNote { copy, state } = FileNote::decode(&*note).ok()?;
-    (copy != 0 && state?.txid == 0).then_some(copy)
+    FollowedCopy::of(FileNote::decode(&*note).ok()?)
+}
+
+fn warn_of_doubt(database: &DatabaseName, cause: &str) {
+    tracing::warn!(%database, cause, "starting the application, although another machine may have a newer state");
 }
 
 /// If the cluster was recovered from a node that lacked the last commits of a database, and nothing was shipped since:

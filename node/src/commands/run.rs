@@ -24,7 +24,7 @@ use super::error::CommandError;
 use super::launch::LaunchArgs;
 use super::missing::restore_missing;
 use super::node;
-use super::outdated::{refuse_left_behind, refuse_replaced};
+use super::outdated::refuse_replaced;
 use crate::config::{JoinError, Machines, NodeConfig, RunConfig, fixed, process_environment};
 use crate::live_settings::LiveSettings;
 use crate::reload::reload_during;
@@ -195,10 +195,8 @@ async fn start(
         wait_for_leader(&node).await;
         if is_alone {
             refuse_replaced(config, &node).await?;
-        } else {
-            refuse_left_behind(config, node.replica(), &claim.new_lineage).await?;
         }
-        restore_missing(config, &node, identities).await?;
+        restore_missing(config, &node, identities, &claim.new_lineage).await?;
     }
     // Nobody else can ship to a single machine: an agent that it still knows is the previous one, which has died.
     // Among several, the one that runs the application ships, provided that its copy continues the newest state.

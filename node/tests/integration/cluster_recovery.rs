@@ -297,6 +297,38 @@ fn the_destinations_tell_a_new_cluster_that_a_database_had_moved() {
     let (old, moved) = ship_and_move(&mut cluster);
     lose_and_recover(&mut cluster);
     cluster.start_node_again(0);
+    cluster.move_database(old.clone());
+    cluster.start_agent();
+    says(&cluster, "agent", &format!("{}. This one is not shipped", moved.display()));
+    cluster.take_agent().kill();
+    // As the message says.
+    let source = format!("seawall://{}/app", cluster.address(0));
+    stdout(&seawall(["restore", "--force", "-o", old.to_str().unwrap(), &source]));
+    assert_eq!(application::read_commits(&old), 10);
+    cluster.start_agent();
+    compare(&cluster, &old);
+}
+
+#[test]
+fn a_copy_from_before_one_loss_is_still_out_of_date_after_the_next() {
+    let mut cluster = Cluster::new(1, "");
+    let old = cluster.ship();
+    application::write(&old, SEED, Some(5));
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.take_agent().kill();
+    lose_and_recover(&mut cluster);
+    cluster.start_node_again(0);
+    let moved = cluster.path("moved.db");
+    fs::rename(cluster.restore(&format!("file://{}/app", cluster.path("one").display()), &[]).unwrap(), &moved)
+        .unwrap();
+    application::write(&moved, SEED, Some(5));
+    cluster.move_database(moved.clone());
+    cluster.start_agent();
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.take_agent().kill();
+
+    lose_and_recover(&mut cluster);
+    cluster.start_node_again(0);
     cluster.move_database(old);
     cluster.start_agent();
     says(&cluster, "agent", &format!("{}. This one is not shipped", moved.display()));

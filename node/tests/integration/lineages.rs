@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use crate::support::application::{self, Contents};
@@ -96,6 +97,48 @@ fn the_old_copy_of_a_host_that_comes_back_is_refused_until_somebody_chooses_it()
     let other = cluster.restore(&node, &["--txid", txid.unwrap()]).unwrap();
     let expected = Contents::after(SEED, application::read_commits(&second));
     Contents::read(&other).unwrap().assert_equals(&expected, "the state that was the newest");
+}
+
+#[test]
+fn a_move_that_copies_the_number_of_a_file_leaves_an_old_copy_behind_too() {
+    let mut cluster = Cluster::new(1, "");
+    let old = cluster.ship();
+    application::write(&old, SEED, Some(5));
+    cluster.sync_until_done("app", "quorum", TIMEOUT);
+    cluster.take_agent().terminate(TIMEOUT);
+    let moved = cluster.path("moved.db");
+    stdout(&Command::new("cp").arg("-a").args([&old, &moved]).output().unwrap());
+    application::write(&moved, SEED, Some(5));
+    cluster.move_database(moved.clone());
+    cluster.start_agent();
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    compare(&cluster, &moved);
+    cluster.take_agent().terminate(TIMEOUT);
+
+    cluster.move_database(old);
+    cluster.start_agent();
+    wait_for("the old copy is refused", TIMEOUT, || {
+        cluster.sync("app", "quorum", "1s").unwrap_err().contains("It is not shipped")
+    });
+}
+
+#[test]
+fn a_copy_that_was_followed_but_changed_nothing_does_not_displace_the_original() {
+    let mut cluster = Cluster::new(1, "");
+    let original = cluster.ship();
+    application::write(&original, SEED, Some(5));
+    cluster.sync_until_done("app", "quorum", TIMEOUT);
+    cluster.take_agent().terminate(TIMEOUT);
+    cluster.move_database(cluster.restore(&format!("seawall://{}/app", cluster.address(0)), &[]).unwrap());
+    cluster.start_agent();
+    cluster.sync_until_done("app", "quorum", TIMEOUT);
+    cluster.take_agent().terminate(TIMEOUT);
+
+    application::write(&original, SEED, Some(5));
+    cluster.move_database(original.clone());
+    cluster.start_agent();
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    compare(&cluster, &original);
 }
 
 #[test]

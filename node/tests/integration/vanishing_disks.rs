@@ -150,6 +150,10 @@ fn the_application_does_not_start_on_an_old_disk_once_another_has_committed() {
     stdout(&start("new", &["true"]));
     let log = refusal(&machine("old"), start("old", &["touch", "started"]));
     assert!(log.contains("is out of date here"), "{log}");
+    // The file itself says that it is of an earlier lineage.
+    std::fs::remove_dir_all(machine("old/.app.db-seawall")).unwrap();
+    let log = refusal(&machine("old"), start("old", &["touch", "started"]));
+    assert!(log.contains("app.db is out of date: `app` has moved to"), "{log}");
     std::fs::remove_dir_all(machine("old")).unwrap();
     stdout(&start("old", &["true"]));
     assert_eq!(application::read_commits(&machine("old/app.db")), 7);

@@ -61,6 +61,7 @@ impl ClusterState {
                 agent_label: manifest.agent_label,
                 claimed_at: manifest.claimed_at,
                 file: manifest.file,
+                recent_copies: manifest.recent_copies,
                 open: manifest.open.map(open_segment).transpose()?,
                 destinations: manifest
                     .destinations
@@ -96,6 +97,7 @@ impl DatabaseState {
             agent_label: self.agent_label.clone(),
             claimed_at: self.claimed_at,
             file: self.file,
+            recent_copies: self.recent_copies.clone(),
             open: self.open.as_ref().map(|open| v1::OpenSegment {
                 stream: open.stream,
                 first: open.first.0,

@@ -8,6 +8,7 @@
 //! transactions. If another cluster has left the database's history there, only the difference is uploaded at first.
 
 mod attempts;
+mod copy_status;
 mod destinations;
 mod difference;
 mod fence;
@@ -37,6 +38,7 @@ mod upload_limits;
 mod uploader;
 mod uploader_context;
 
+pub use copy_status::{CopyStatus, FollowedCopy};
 pub use destinations::Destinations;
 pub use image_source::{ImageSource, Merged, PageHashes};
 pub use inherited::Inherited;

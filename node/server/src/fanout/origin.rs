@@ -16,8 +16,9 @@ use seawall_proto::v1::command::Command;
 use seawall_replica::state::DatabaseView;
 
 use super::fence::{FenceStatus, ensure_fence, fence_of};
+use super::handovers::RecordedCopy;
 use super::upload::{UploadError, unpaced};
-use super::{CommittedLog, FanoutOptions, handovers, page_hashes};
+use super::{CommittedLog, FanoutOptions, page_hashes};
 use crate::restore::plan::{Goal, plan};
 use crate::restore::{
     DestinationSource, NoSummary, SourceObject, leads_nowhere, list_names, list_segments, origin_of, show_beginner,
@@ -37,7 +38,7 @@ pub(super) struct Introduction {
     /// The size of the database, in bytes, when its page hashes were last uploaded; 0 if they never were.
     pub(super) hashed_bytes: u64,
     /// The copy of the database that the cluster follows, as far as the destination knows.
-    pub(super) copy: u64,
+    pub(super) copy: RecordedCopy,
 }
 
 /// Has the cluster agree on the key that encrypts the names of the database's objects at encrypted destinations.
@@ -85,7 +86,7 @@ pub(super) async fn record_origin(
     }
     let names = list_names(destination, database).await?;
     let hashed_bytes = page_hashes::last_uploaded(&names, lineage);
-    let copy = handovers::recorded_copy(&names, &view);
+    let copy = RecordedCopy::of(&names, &view);
     let listed = names.into_iter().filter_map(|(name, size)| Some((name.parse().ok()?, size)));
     let listed: Vec<(ObjectName, u64)> = listed.collect();
     let known = view.destinations.get(&named.name).filter(|known| known.lineage == lineage.0);

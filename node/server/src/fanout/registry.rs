@@ -10,6 +10,7 @@ use seawall_proto::position::{Lineage, Txid};
 use tokio::sync::Notify;
 
 use super::Destinations;
+use super::handovers::RecordedCopy;
 use super::lag_history::LagHistory;
 use super::plan::UploadProgress;
 use super::progress::Reporter;
@@ -66,7 +67,7 @@ pub(super) struct RecordedOrigin {
     /// The size of the database, in bytes, when its page hashes were last uploaded there; 0 if they never were.
     pub(super) hashed_bytes: u64,
     /// The copy of the database that the cluster follows, as far as the destination knows.
-    pub(super) copy: u64,
+    pub(super) copy: RecordedCopy,
 }
 
 /// A request to an uploader.

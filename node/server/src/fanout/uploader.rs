@@ -16,7 +16,6 @@ use seawall_proto::position::{Lineage, Txid};
 use self::merge_run::MergeRun;
 use super::attempts::Attempts;
 use super::difference::upload_difference;
-use super::handovers;
 use super::page_hashes::{self, HashUpload};
 use super::plan::{Situation, Step, Taken, UploadProgress, Window, WindowLimits, decide};
 use super::registry::{IdleUploader, RecordedOrigin};
@@ -181,7 +180,7 @@ impl Uploader {
             );
             self.open_gap();
         }
-        let handover = handovers::due(&view, self.recorded_origin.copy);
+        let handover = self.recorded_origin.copy.due(&view);
         self.handover = handover.map(|handover| (handover, view.agent_label.clone()));
         self.database_bytes = u64::from(view.head.page_count) * u64::from(view.head.page_size);
         // Whatever arrived during a long upload has been waiting since then.

@@ -118,7 +118,7 @@ impl Listing {
     }
 
     /// `newest` and, before it, the lineages with objects that it continues.
-    pub(super) fn line_of(&self, newest: Lineage) -> Vec<Lineage> {
+    pub(crate) fn line_of(&self, newest: Lineage) -> Vec<Lineage> {
         line_of(newest, &self.lineages(), &self.origins)
     }
 }

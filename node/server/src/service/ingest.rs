@@ -39,11 +39,12 @@ use seawall_replica::store::image::ImageStore;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::claim::{Holder, Situation};
-use self::copies::is_same_file;
+use self::copies::{is_same_file, numbered};
 pub(crate) use self::receipt::receipt;
 use self::receipt::{invalid, not_leader};
 pub use self::streams::Streams;
 use self::too_large::TooLarge;
+use crate::failures::Failures;
 use crate::fanout::FanoutHandle;
 use crate::security::Caller;
 use crate::service::admission::Admission;
@@ -71,6 +72,8 @@ struct Shared {
     streams: Arc<Streams>,
     /// Multi-part transactions for which there was no space.
     too_large: Mutex<BTreeMap<DatabaseName, TooLarge>>,
+    /// Questions about copies that no destination answered.
+    unanswered: Mutex<Failures>,
 }
 
 impl IngestService {
@@ -84,8 +87,18 @@ impl IngestService {
         streams: Arc<Streams>,
     ) -> IngestServer<Self> {
         streams.observe(&replica.leadership());
-        let too_large = Mutex::default();
-        let shared = Arc::new(Shared { replica, images, admission, quotas, fanout, credentials, streams, too_large });
+        let (too_large, unanswered) = Default::default();
+        let shared = Arc::new(Shared {
+            replica,
+            images,
+            admission,
+            quotas,
+            fanout,
+            credentials,
+            streams,
+            too_large,
+            unanswered,
+        });
         let tasks = [
             task::spawn_owned(watch_leadership(Arc::clone(&shared))),
             task::spawn_owned(orphans::discard_parts(Arc::clone(&shared))),
@@ -137,9 +150,11 @@ impl Shared {
             sometimes("claim refused because another agent ships");
             return Ok(Outcome::Held(Held { agent_label: holder.label.clone(), epoch: holder.epoch.0 }));
         }
+        let is_shipping = situation.present.as_ref().is_some_and(|holder| holder.agent_id != request.agent_id);
         let ousted = claim::held_by(&Situation { take_over: false, ..situation }).cloned();
         let view = self.replica.database(&database);
-        let is_same_file = is_same_file(view.as_ref().and_then(|view| view.file), request.file);
+        let known = view.as_ref().and_then(|view| view.file);
+        let is_same_file = is_same_file(known, request.file);
         match view {
             None => {
                 if let Some(agent_label) = successor {
@@ -148,15 +163,12 @@ impl Shared {
                 let admitted = self.quotas.admit_new(&database);
                 admitted.map_err(|error| Status::resource_exhausted(error.to_string()))?;
             }
-            Some(view) if !self.may_follow(&database, &view, &request) => {
+            Some(view) if !self.may_follow(&database, &view, &request, is_shipping) => {
                 return Ok(Outcome::OtherCopy(self.other_copy(&database, view, request.checksum).await?));
             }
             Some(_) => {}
         }
-        // A file without a number gets one, which identifies it wherever it turns up.
-        let number =
-            |file: v1::FileId| v1::FileId { copy: if file.copy == 0 { random::u64() } else { file.copy }, ..file };
-        let file = request.file.map(number);
+        let file = request.file.map(|file| numbered(known, file));
         // People see it in their terminals.
         let label = shorten(&request.agent_label, MAX_LABEL_BYTES).replace(char::is_control, " ");
         let claim = v1::ClaimCommand {

@@ -82,7 +82,7 @@ impl Uploader {
         };
         match handovers::record(&*limits.destination.destination, &self.context.target.database, handover, label).await
         {
-            Ok(()) => self.recorded_origin.copy = handover.to,
+            Ok(()) => self.recorded_origin.copy = handover.into(),
             Err(error) => self.cannot_prepare(&error.into()),
         }
     }

@@ -2,7 +2,8 @@
 //! the newest state by itself.
 
 use seawall_host::probe::mutant;
-use seawall_host::task;
+use seawall_host::time::Instant;
+use seawall_host::{random, task};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Lineage, Txid};
 use seawall_proto::v1;
@@ -12,6 +13,7 @@ use seawall_replica::state::{DatabaseView, SegmentRecord};
 use tonic::Status;
 
 use super::Shared;
+use crate::fanout::{CopyStatus, FollowedCopy};
 
 /// Records to read at a time in search of a state.
 const RECORDS_AT_A_TIME: usize = 1000;
@@ -20,7 +22,10 @@ const MAX_RECORDS: usize = 100_000;
 
 /// Whether the cluster may follow the claimed copy. It may if this is the copy that it has followed so far, whatever
 /// happened to it. Another copy must have the newest state, or must have been restored from it (`is_noted`).
-fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool) -> bool {
+///
+/// Some programs copy a file with its number. That does not count while the agent of the original `is_shipping`, nor if
+/// the copy was made before this lineage began.
+fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool, is_shipping: bool) -> bool {
     view.head.txid == 0
         || claim.new_lineage
         || mutant("old-copy-followed")
@@ -28,6 +33,7 @@ fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool) -> 
         || view.agent_id == claim.agent_id
         || claim.checksum == Some(view.head.checksum)
         || is_noted
+        || claim.file.is_some_and(|file| view.recent_copies.contains(&file.copy))
         || match (view.file, claim.file) {
             (Some(known), Some(claimed)) => {
                 let is_place = view.agent_label == claim.agent_label && !mutant("host-known-by-its-file-alone");
@@ -35,7 +41,9 @@ fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool) -> 
                     // A machine may be reset to a state before its file was replaced. Another machine may have the same
                     // name.
                     let is_machine = known.machine != 0 && known.machine == claimed.machine;
-                    known.copy == claimed.copy || is_place && is_machine
+                    let is_of_earlier = claim.noted.is_some_and(|noted| noted.lineage != view.head.lineage);
+                    let is_duplicate = (is_shipping || is_of_earlier) && is_elsewhere(known, claimed);
+                    known.copy == claimed.copy && !is_duplicate || is_place && is_machine
                 } else {
                     // Some file systems cannot store the number in the file. Then the location decides.
                     is_place || (known.file_system, known.inode) == (claimed.file_system, claimed.inode)
@@ -44,6 +52,18 @@ fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool) -> 
             // Early agents did not say which file they ship.
             _ => true,
         }
+}
+
+/// Whether the claimed file is another one than the known, or on another machine.
+fn is_elsewhere(known: v1::FileId, claimed: v1::FileId) -> bool {
+    (known.machine, known.file_system, known.inode) != (claimed.machine, claimed.file_system, claimed.inode)
+}
+
+/// The claimed file, with the number that identifies it from now on, wherever it turns up. It gets a new one if it has
+/// none, or has been moved: the move may have left a file with the old number behind.
+pub(super) fn numbered(known: Option<v1::FileId>, claimed: v1::FileId) -> v1::FileId {
+    let has_moved = known.is_some_and(|known| known.copy == claimed.copy && is_elsewhere(known, claimed));
+    v1::FileId { copy: if claimed.copy == 0 || has_moved { random::u64() } else { claimed.copy }, ..claimed }
 }
 
 /// Whether the claimed file is the one that was shipped. If another was put in its place, an old WAL may still be
@@ -82,15 +102,21 @@ fn find(replica: &Replica, database: &DatabaseName, lineage: Lineage, checksum: 
 }
 
 impl Shared {
-    /// Whether the copy that `claim` is about may be followed.
-    pub(super) fn may_follow(&self, database: &DatabaseName, view: &DatabaseView, claim: &v1::ClaimRequest) -> bool {
+    /// Whether the copy that `claim` is about may be followed. `is_shipping` says whether another agent is connected.
+    pub(super) fn may_follow(
+        &self,
+        database: &DatabaseName,
+        view: &DatabaseView,
+        claim: &v1::ClaimRequest,
+        is_shipping: bool,
+    ) -> bool {
         let noted = claim.noted.filter(|noted| noted.lineage == view.head.lineage && noted.txid > 0);
         let is_noted = noted.is_some_and(|noted| {
             let lineage = Lineage(noted.lineage);
             let records = self.replica.segments(database, lineage, Txid(noted.txid), RECORDS_AT_A_TIME);
             is_unchanged_since(Txid(noted.txid), &view.head, &records)
         });
-        may_follow(view, claim, is_noted)
+        may_follow(view, claim, is_noted, is_shipping)
     }
 
     /// If this cluster does not know the database, and the one before it followed another copy than the claimed one: the
@@ -103,11 +129,18 @@ impl Shared {
         if claim.new_lineage || mutant("old-copy-followed") || self.replica.database(database).is_some() {
             return None;
         }
-        if let (Some(file), Some(noted)) = (claim.file.filter(|file| file.copy != 0), claim.noted)
-            && !mutant("handovers-ignored")
-            && let Some(label) = self.fanout.superseded_by(database, Lineage(noted.lineage), file.copy).await
-        {
-            return Some(label);
+        let note = v1::FileNote { copy: claim.file.map_or(0, |file| file.copy), state: claim.noted };
+        if let Some(copy) = FollowedCopy::of(note).filter(|_| !mutant("handovers-ignored")) {
+            match copy.status(&self.fanout.destinations().list(), database).await {
+                CopyStatus::Superseded(label) => return Some(label),
+                // After a loss, this concerns all databases.
+                CopyStatus::Unknown if self.unanswered.lock().fail(false, Instant::now()) => tracing::warn!(
+                    %database,
+                    "no destination answers whether this database had moved to another host: following the first copy \
+                     that an agent brings"
+                ),
+                CopyStatus::Unknown | CopyStatus::Current => {}
+            }
         }
         claim.is_superseded.then(String::new)
     }
@@ -147,6 +180,7 @@ mod tests {
             agent_id: 1,
             agent_label: "one:/app.db".to_owned(),
             file: file(1, copy),
+            recent_copies: vec![6],
             claimed_at: 1,
             destinations: BTreeMap::new(),
             verifications: BTreeMap::new(),
@@ -163,7 +197,7 @@ mod tests {
 
     #[test]
     fn the_copy_that_was_followed_may_be_whatever_it_holds() {
-        let may_follow = |known, agent_label, file| may_follow(&view(known), &claim(agent_label, file), false);
+        let may_follow = |known, agent_label, file| may_follow(&view(known), &claim(agent_label, file), false, false);
         assert!(may_follow(7, "two:/data/app.db", file(4, 7)), "its disk was given to another host");
         assert!(may_follow(7, "one:/app.db", file(1, 8)), "its machine was put back to before the file was replaced");
         let other_machine = file(1, 8).map(|file| v1::FileId { machine: 2, ..file });
@@ -175,6 +209,18 @@ mod tests {
         assert!(may_follow(0, "two:/app.db", file(1, 0)), "a file system without attributes");
         assert!(!may_follow(0, "two:/app.db", file(2, 0)));
         assert!(!may_follow(7, "two:/app.db", file(2, 0)));
+        assert!(may_follow(7, "two:/app.db", file(2, 6)), "nothing has changed since it was followed");
+    }
+
+    #[test]
+    fn a_file_that_was_copied_with_its_number_does_not_displace_the_original_while_that_is_shipped() {
+        let may_follow = |agent_label, file| may_follow(&view(7), &claim(agent_label, file), false, true);
+        assert!(!may_follow("two:/app.db", file(4, 7)));
+        assert!(may_follow("other-container:/app.db", file(1, 7)), "the same file");
+        assert!(may_follow("one:/app.db", file(4, 7)), "it was put in the place of the original");
+        let noted = Some(v1::State { lineage: 4, ..v1::State::default() });
+        let of_earlier_lineage = v1::ClaimRequest { noted, ..claim("two:/app.db", file(4, 7)) };
+        assert!(!super::may_follow(&view(7), &of_earlier_lineage, false, false));
     }
 
     #[test]
@@ -185,6 +231,7 @@ mod tests {
 
     #[test]
     fn another_copy_has_to_continue_the_newest_state() {
+        let may_follow = |view: &_, claim: &_, is_noted| may_follow(view, claim, is_noted, true);
         let other = claim("two:/app.db", file(2, 8));
         assert!(may_follow(&view(7), &other, true));
         assert!(may_follow(&view(7), &v1::ClaimRequest { checksum: Some(99), ..other.clone() }, false));

@@ -387,6 +387,7 @@ impl CommittedLog for TestLog {
             agent_label: String::new(),
             claimed_at: 0,
             file: None,
+            recent_copies: Vec::new(),
             destinations,
             verifications: BTreeMap::new(),
             origin: v1::Origin { parent: state.noted, ..v1::Origin::default() },

@@ -1,0 +1,105 @@
+//! Asks destinations whether a copy of a database is out of date, if no cluster can say so.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{join, join_all};
+use seawall_destination::{Destination, NamedDestination};
+use seawall_host::time::{self, Instant};
+use seawall_proto::database_name::DatabaseName;
+use seawall_proto::handover::Handover;
+use seawall_proto::position::Lineage;
+use seawall_proto::v1;
+use seawall_replica::state::{MAX_LABEL_BYTES, shorten};
+
+use crate::restore::{DestinationSource, RestoreSource, SearchScope, When, competing_lineages};
+
+/// How long the destinations have. One that is away must not keep commits from the cluster.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long it may take to read who has a copy.
+const LABEL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What destinations say about a copy of a database.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CopyStatus {
+    /// The history went on from it to another copy, whose agent has this label. The label is empty if it cannot be read,
+    /// as at an encrypted destination.
+    Superseded(String),
+    /// Nothing is known against it.
+    Current,
+    /// None of them answers.
+    Unknown,
+}
+
+/// A file that a cluster has followed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FollowedCopy {
+    /// Its number.
+    pub copy: u64,
+    /// The lineage in which it was followed last.
+    pub lineage: Lineage,
+}
+
+impl FollowedCopy {
+    /// The copy with this note; `None` if no cluster has followed it, or if something was restored to it since. A
+    /// restore notes its txid, and keeps the number of the file that it replaces.
+    pub fn of(note: v1::FileNote) -> Option<Self> {
+        let state = note.state.filter(|state| state.txid == 0 && note.copy != 0)?;
+        Some(Self { copy: note.copy, lineage: Lineage(state.lineage) })
+    }
+
+    /// Asks `destinations` about it. This takes six seconds at most.
+    pub async fn status(self, destinations: &[NamedDestination], database: &DatabaseName) -> CopyStatus {
+        let deadline = Instant::now() + ANSWER_TIMEOUT;
+        let ask = async |NamedDestination { destination, .. }: &NamedDestination| {
+            let handovers = time::timeout_at(deadline, self.handovers(&**destination, database));
+            let continued = time::timeout_at(deadline, self.continued_by(destination, database));
+            let (handovers, continued) = join(handovers, continued).await;
+            Some((Arc::clone(destination), handovers.ok()??, continued.ok().flatten()))
+        };
+        // Wait for all: one that was behind may lack the handover back to this copy.
+        let answers: Vec<_> = join_all(destinations.iter().map(ask)).await.into_iter().flatten().collect();
+        if answers.is_empty() && !destinations.is_empty() {
+            return CopyStatus::Unknown;
+        }
+        if let Some(label) = answers.iter().find_map(|(.., continued)| continued.as_deref()) {
+            return superseded(label);
+        }
+        let all: Vec<Handover> = answers.iter().flat_map(|(_, handovers, _)| handovers).copied().collect();
+        let Some(last) = Handover::superseding(&all, self.copy) else { return CopyStatus::Current };
+        let mut label = None;
+        if let Some((destination, ..)) = answers.iter().find(|(_, handovers, _)| handovers.contains(&last)) {
+            let name = format!("{database}/{last}");
+            label = time::timeout(LABEL_TIMEOUT, destination.read(&name, 0, MAX_LABEL_BYTES as u64)).await.ok();
+        }
+        superseded(&String::from_utf8_lossy(&label.and_then(Result::ok).unwrap_or_default()))
+    }
+
+    /// The handovers in its lineage; `None` if they cannot be listed.
+    async fn handovers(self, destination: &dyn Destination, database: &DatabaseName) -> Option<Vec<Handover>> {
+        let listed = destination.list(&format!("{database}/{}", Handover::prefix(self.lineage))).await.ok()?;
+        let names = listed.iter().filter_map(|object| object.name.strip_prefix(&format!("{database}/")));
+        Some(names.filter_map(|name| name.parse().ok()).collect())
+    }
+
+    /// The label of the agent that began the newest lineage there with another copy, if that continues this one's, and
+    /// is what a restore would choose.
+    async fn continued_by(self, destination: &Arc<dyn Destination>, database: &DatabaseName) -> Option<String> {
+        // Nodes cannot read the origins there.
+        if destination.encryption().is_some() {
+            return None;
+        }
+        let source = DestinationSource::new(Arc::clone(destination), database.clone());
+        let listing = source.list(SearchScope::Narrow).await.ok()?;
+        let newest = listing.newest(When::Newest).filter(|newest| *newest != self.lineage)?;
+        let origin = listing.origins.get(&newest).filter(|origin| origin.copy != self.copy)?;
+        let is_later = listing.line_of(newest).contains(&self.lineage);
+        (is_later && competing_lineages(&source, &listing, When::Newest).await.is_empty())
+            .then(|| origin.agent_label.clone())
+    }
+}
+
+/// People see the label in their terminals.
+fn superseded(label: &str) -> CopyStatus {
+    CopyStatus::Superseded(shorten(label, MAX_LABEL_BYTES).replace(char::is_control, " "))
+}
