@@ -185,6 +185,11 @@ pub const MUTANTS: &[Mutant] = &[
         "An old copy from another host does not become the newest state",
     ),
     mutant(
+        "later-lineages-ignored",
+        "After the loss of a cluster, the next one follows a copy whose lineage was continued with another copy.",
+        "An old copy from another host does not become the newest state",
+    ),
+    mutant(
         "host-known-by-its-file-alone",
         "The leader takes a file that was replaced at the same path for a copy from another host.",
         "The cluster recovers once all faults have ended: a host that was rolled back ships nothing any more",

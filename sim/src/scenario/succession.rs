@@ -5,10 +5,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use prost::Message;
 use seawall_agent::DatabaseConfig;
 use seawall_host::task::spawn_owned;
 use seawall_host::{local, time};
 use seawall_proto::FILE_NOTE;
+use seawall_proto::v1::FileNote;
 
 use super::conclusion;
 use super::finale;
@@ -20,12 +22,12 @@ use super::side_by_side;
 use crate::application::directory::TemporaryDirectory;
 use crate::fault_family::FaultFamily;
 use crate::random::Stream;
-use crate::stage::Stage;
+use crate::stage::{Host, Stage};
 use crate::world;
 
 /// The share of runs in which two clusters follow the last one at the same time, instead of a single one.
 const SIDE_BY_SIDE: f64 = 0.3;
-/// The share of losses before which a database has moved to another host.
+/// The share of losses before or during which a database has moved to another host.
 const MOVED: f64 = 0.5;
 /// How much earlier than the others the agent of an old copy starts: enough for an election and a claim.
 const HEAD_START: Duration = Duration::from_secs(5);
@@ -39,8 +41,23 @@ pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
     let mut legacy = Legacy::new(&first);
     let (followers, side_by_side) =
         world::current().draw(Stream::Faults, |random| (random.range(1..4), random.chance(SIDE_BY_SIDE)));
+    let mut from_last_loss = None;
     for follower in 1..=followers {
-        let old_copy = leave_a_copy_behind(&stage).await;
+        let mut old_copy = from_last_loss.take();
+        if old_copy.is_none()
+            && let Some((host, copy)) = leave_a_copy_behind(&stage)
+        {
+            if world::current().draw(Stream::Faults, |random| random.chance(0.5)) {
+                first.fault_counts.note("moved-before-a-loss", || format!("`{}`", copy.name));
+                host.start_agent(false);
+                finale::takes_a_fresh_write(&stage).await;
+                old_copy = Some(copy);
+            } else {
+                // Only the cluster after the next one can know.
+                first.fault_counts.note("moved-during-a-loss", || format!("`{}`", copy.name));
+                from_last_loss = Some(copy);
+            }
+        }
         legacy.take(&stage);
         lose(&stage);
         first.fault_counts.note("cluster-lost", || format!("{followers} follow it"));
@@ -57,25 +74,23 @@ pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
 }
 
 /// Sometimes moves a database: another host keeps the file that the cluster has followed so far, and the application
-/// goes on with a new one. Returns the old file.
-async fn leave_a_copy_behind(stage: &Stage) -> Option<DatabaseConfig> {
+/// goes on with a new one. Returns the application's host, whose agent is stopped, and the old file.
+fn leave_a_copy_behind(stage: &Stage) -> Option<(&Host, DatabaseConfig)> {
     let world = world::current();
     let has_honest = (0..stage.cluster.buckets().len()).any(|index| !stage.is_liar(index));
     let host = world.draw(Stream::Faults, |random| random.chance(MOVED).then(|| random.pick(&stage.hosts)))??;
     let source = host.application.sources().first().filter(|_| has_honest)?;
     let note = local::attribute(source.path(), FILE_NOTE)?;
+    let without_number = FileNote { copy: 0, ..FileNote::decode(&*note).ok()? }.encode_to_vec();
     host.kill_agent();
     host.kill_rival();
     stage.foreign_host.kill_agent();
     let moved = host.application.copy_elsewhere(source).map_err(io::Error::other).and_then(|path| {
         local::set_attribute(&path, FILE_NOTE, &note)?;
-        local::set_attribute(source.path(), FILE_NOTE, &[]).map(|()| path)
+        local::set_attribute(source.path(), FILE_NOTE, &without_number).map(|()| path)
     });
     let path = moved.map_err(|error| world.violate("the simulator can copy a database", error.to_string())).ok()?;
-    stage.fault_counts.note("moved-before-the-loss", || format!("`{}`", source.name()));
-    host.start_agent(false);
-    finale::takes_a_fresh_write(stage).await;
-    Some(DatabaseConfig { path, name: source.name().clone(), take_over: false, new_lineage: false })
+    Some((host, DatabaseConfig { path, name: source.name().clone(), take_over: false, new_lineage: false }))
 }
 
 /// Destroys the whole cluster, and stops everything that ships to it.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::future::{join, join_all};
 use seawall_destination::{Destination, NamedDestination};
+use seawall_host::probe::mutant;
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::handover::Handover;
@@ -86,7 +87,7 @@ impl FollowedCopy {
     /// is what a restore would choose.
     async fn continued_by(self, destination: &Arc<dyn Destination>, database: &DatabaseName) -> Option<String> {
         // Nodes cannot read the origins there.
-        if destination.encryption().is_some() {
+        if destination.encryption().is_some() || mutant("later-lineages-ignored") {
             return None;
         }
         let source = DestinationSource::new(Arc::clone(destination), database.clone());
