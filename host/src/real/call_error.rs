@@ -52,6 +52,8 @@ fn reason(error: &(dyn Error + 'static), may_lack_tls: bool) -> String {
     }
     match last.downcast_ref::<io::Error>().and_then(of_system) {
         Some(cause) => cause,
+        // Its keep-alive pings, as when the process is frozen.
+        None if text.ends_with("timed out") => "it does not answer".to_owned(),
         None if may_lack_tls => "it closed the connection: does it need certificates?".to_owned(),
         None => "it closed the connection".to_owned(),
     }
@@ -113,6 +115,7 @@ mod tests {
         assert_eq!(message(closed, false), "it closed the connection");
         let expired = "connection error: received fatal alert: CertificateExpired";
         assert_eq!(message(expired, false), "it refuses this certificate (certificate expired)");
+        assert_eq!(message("operation timed out", true), "it does not answer");
         assert_eq!(message("frame with invalid size", false), "it closed the connection");
         assert_eq!(message("frame with invalid size", true), "it closed the connection: does it need certificates?");
     }
