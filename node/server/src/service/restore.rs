@@ -3,8 +3,8 @@
 
 mod backups;
 mod described;
+mod hangs;
 mod news;
-mod patience;
 mod pieces;
 
 use std::io;
@@ -27,7 +27,7 @@ use seawall_replica::store::image::ImageStore;
 use tonic::{Request, Response, Status};
 
 use self::described::Described;
-use self::patience::Patience;
+use self::hangs::Hangs;
 use self::pieces::{GROUP_BYTES, PieceStream, described, group, window};
 use crate::fanout::Destinations;
 use crate::restore::{DestinationSource, Origins, RestoreSource, SourceObject, add_origins};
@@ -57,7 +57,7 @@ pub struct RestoreService {
     images: ImageStore,
     destinations: Destinations,
     described: Described,
-    patience: Mutex<Patience>,
+    hangs: Mutex<Hangs>,
 }
 
 impl RestoreService {
@@ -68,7 +68,7 @@ impl RestoreService {
         destinations: Destinations,
     ) -> v1::restore_server::RestoreServer<Self> {
         let described = Described::new(replica.clone());
-        let service = Self { replica, images, destinations, described, patience: Mutex::default() };
+        let service = Self { replica, images, destinations, described, hangs: Mutex::default() };
         v1::restore_server::RestoreServer::new(service).max_encoding_message_size(seawall_proto::MAX_MESSAGE_BYTES)
     }
 

@@ -7,15 +7,20 @@ use futures::future::join_all;
 use seawall_destination::{Destination, NamedDestination};
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::object_name::ObjectName;
+use seawall_proto::object_name::{FENCES, ObjectName};
 use seawall_proto::v1::ListBackupsResponse;
 
 use super::RestoreService;
 use crate::restore::{Origins, find_databases, list_all, list_segments};
 use crate::security::Caller;
 
+/// A destination that has not listed a database's objects after this long counts as unreachable, so that the answer about
+/// the others does not wait for ever.
+const LIST_TIMEOUT: Duration = Duration::from_secs(60);
+/// After that, it first has to answer a short question within this.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a destination may take to list all databases. A restore of what the nodes have waits for it.
-const LIST_TIMEOUT: Duration = Duration::from_secs(20);
+const LIST_ALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Why a node cannot send a destination's objects.
 const ENCRYPTED: &str = "its objects are encrypted, and nodes have no identity: restore from its URL with --identity";
 /// Names in one message.
@@ -32,13 +37,16 @@ impl RestoreService {
         name: &DatabaseName,
         is_known: bool,
     ) -> Result<Listed, String> {
-        let limit = self.patience.lock().limit(&named.name, Instant::now());
-        let Ok(listed) = time::timeout(limit, list_readable(&*named.destination, name, is_known)).await else {
-            self.patience.lock().timed_out(&named.name, limit, Instant::now());
-            return Err(format!("it did not list its objects within {limit:?}"));
-        };
-        self.patience.lock().answered(&named.name);
-        listed
+        // Otherwise, a restore of many databases would wait the full time again for each.
+        if self.hangs.lock().is_suspect(&named.name, Instant::now()) {
+            let few = format!("{name}/{FENCES}");
+            let probed = time::timeout(PROBE_TIMEOUT, named.destination.list(&few)).await;
+            probed.map(drop).map_err(|time::Elapsed| "it still does not answer")?;
+        }
+        time::timeout(LIST_TIMEOUT, list_readable(&*named.destination, name, is_known)).await.unwrap_or_else(|_| {
+            self.hangs.lock().note(&named.name, Instant::now());
+            Err(format!("it did not list its objects within {LIST_TIMEOUT:?}"))
+        })
     }
 
     /// The messages that list the databases that only destinations have, as far as `caller` may see them.
@@ -46,9 +54,11 @@ impl RestoreService {
         let destinations = self.destinations.list();
         let list = async |named: &NamedDestination| {
             let mut found = BTreeMap::new();
-            let mut failure = match time::timeout(LIST_TIMEOUT, find_databases(&*named.destination, &mut found)).await {
+            let mut failure = match time::timeout(LIST_ALL_TIMEOUT, find_databases(&*named.destination, &mut found))
+                .await
+            {
                 Ok(listed) => listed.err().map(|error| error.to_string()),
-                Err(time::Elapsed) => Some(format!("it did not list all of its objects within {LIST_TIMEOUT:?}")),
+                Err(time::Elapsed) => Some(format!("it did not list all of its objects within {LIST_ALL_TIMEOUT:?}")),
             };
             found.retain(|name, _| self.is_unknown(name) && caller.is_for(name));
             if named.destination.encryption().is_some() && !found.is_empty() {
