@@ -21,7 +21,10 @@ pub(super) fn identify(path: &Path) -> IdentifiedFile {
     let (Ok(Some(stat)), Ok(file_system)) = (local::stat(path), local::file_system(path)) else {
         return (None, note.state);
     };
-    (Some(FileId { file_system, inode: stat.identity.inode, copy: note.copy, machine: machine() }), note.state)
+    (
+        Some(FileId { file_system, inode: stat.identity.inode, copy: note.copy, machine: machine(), former_copy: 0 }),
+        note.state,
+    )
 }
 
 /// Distinguishes this machine from others with the same name; 0 if it has no id. The id itself must stay on the machine

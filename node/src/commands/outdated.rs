@@ -11,7 +11,7 @@ use seawall_host::{local, process, task};
 use seawall_proto::FILE_NOTE;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Lineage, Txid};
-use seawall_proto::v1::FileNote;
+use seawall_proto::v1::{FileId, FileNote};
 use seawall_replica::consensus::Replica;
 use seawall_replica::state::DatabaseView;
 use seawall_server::fanout::{CopyStatus, FollowedCopy};
@@ -23,7 +23,7 @@ use super::error::CommandError;
 use super::restore_sources::BackupLocation;
 use crate::config::{DatabaseConfig, RunConfig};
 
-/// A destination that takes longer to show its fences does not delay the application any more. The first upload finds its fence.
+/// How long destinations may take to show their fences. After that, the first upload finds them.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long destinations may take in all to say which files are out of date.
 const ASK_TIMEOUT: Duration = Duration::from_secs(20);
@@ -75,9 +75,9 @@ pub(super) async fn refuse_left_behind(
 ) -> Result<(), CommandError> {
     let (destinations, deadline) = (&node.destinations().list(), Instant::now() + ASK_TIMEOUT);
     let status = async |DatabaseConfig { path, name }: &DatabaseConfig| {
-        let Some(followed) = followed_as(path).await else { return CopyStatus::Current };
+        let Some((followed, inode)) = followed_as(path).await else { return CopyStatus::Current };
         match (is_current().await, node.replica().database(name)) {
-            (true, Some(view)) => status_in(view, followed, path),
+            (true, Some(view)) => status_in(view, followed, inode, path),
             _ => time::timeout_at(deadline, followed.status(destinations, name)).await.unwrap_or(CopyStatus::Unknown),
         }
     };
@@ -109,21 +109,23 @@ pub(super) async fn refuse_left_behind(
 }
 
 /// What the cluster says about the copy at `path`.
-fn status_in(view: DatabaseView, followed: FollowedCopy, path: &Path) -> CopyStatus {
+fn status_in(view: DatabaseView, followed: FollowedCopy, inode: u64, path: &Path) -> CopyStatus {
     let is_here = view.agent_label == format!("{}:{}", process::host_name(), path.display());
-    let is_followed = view.file.is_none_or(|file| file.copy == followed.copy);
-    if is_here || is_followed || view.recent_copies.contains(&followed.copy) {
+    let is_known =
+        |file: FileId| file.copy == followed.copy || (file.former_copy, file.inode) == (followed.copy, inode);
+    if is_here || view.file.is_none_or(is_known) || view.displaced_copy == followed.copy {
         CopyStatus::Current
     } else {
         CopyStatus::Superseded(view.agent_label)
     }
 }
 
-/// The file at `path`, if a cluster has followed it.
-async fn followed_as(path: &Path) -> Option<FollowedCopy> {
+/// The file at `path` and its inode, if a cluster has followed it.
+async fn followed_as(path: &Path) -> Option<(FollowedCopy, u64)> {
     let path = path.to_owned();
-    let note = task::blocking(move || local::attribute(&path, FILE_NOTE)).await.ok()??;
-    FollowedCopy::of(FileNote::decode(&*note).ok()?)
+    let look = move || Some((local::attribute(&path, FILE_NOTE)?, local::stat(&path).ok()??));
+    let (note, stat) = task::blocking(look).await.ok()??;
+    Some((FollowedCopy::of(FileNote::decode(&*note).ok()?)?, stat.identity.inode))
 }
 
 fn warn_of_doubt(database: &DatabaseName, cause: &str) {

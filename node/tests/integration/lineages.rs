@@ -123,22 +123,24 @@ fn a_move_that_copies_the_number_of_a_file_leaves_an_old_copy_behind_too() {
 }
 
 #[test]
-fn a_copy_that_was_followed_but_changed_nothing_does_not_displace_the_original() {
+fn an_old_copy_that_still_has_the_newest_state_does_not_keep_the_right_one_out() {
     let mut cluster = Cluster::new(1, "");
-    let original = cluster.ship();
-    application::write(&original, SEED, Some(5));
+    let old = cluster.ship();
+    application::write(&old, SEED, Some(5));
     cluster.sync_until_done("app", "quorum", TIMEOUT);
-    cluster.take_agent().terminate(TIMEOUT);
-    cluster.move_database(cluster.restore(&format!("seawall://{}/app", cluster.address(0)), &[]).unwrap());
-    cluster.start_agent();
-    cluster.sync_until_done("app", "quorum", TIMEOUT);
-    cluster.take_agent().terminate(TIMEOUT);
-
-    application::write(&original, SEED, Some(5));
-    cluster.move_database(original.clone());
-    cluster.start_agent();
-    cluster.sync_until_done("app", "all", TIMEOUT);
-    compare(&cluster, &original);
+    let moved = cluster.restore(&format!("seawall://{}/app", cluster.address(0)), &[]).unwrap();
+    let mut ship = |database: &Path| {
+        cluster.take_agent().terminate(TIMEOUT);
+        cluster.move_database(database.to_owned());
+        cluster.start_agent();
+        cluster.sync_until_done("app", "all", TIMEOUT);
+    };
+    ship(&moved);
+    // The old host comes back while the new one's agent is away, and its application goes on.
+    ship(&old);
+    application::write(&moved, SEED, Some(5));
+    ship(&moved);
+    compare(&cluster, &moved);
 }
 
 #[test]

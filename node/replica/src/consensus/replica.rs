@@ -96,7 +96,7 @@ impl Replica {
             agent_label: database.agent_label.clone(),
             claimed_at: database.claimed_at,
             file: database.file,
-            recent_copies: database.recent_copies.clone(),
+            displaced_copy: database.displaced_copy,
             destinations: database.destinations.clone(),
             verifications: database.verifications.clone(),
             origin: database.origin.clone(),

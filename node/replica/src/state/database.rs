@@ -17,9 +17,6 @@ pub const MAX_LABEL_BYTES: usize = 512;
 
 /// The longest text of a verification's result that is kept, in bytes.
 const MAX_VERIFICATION_TEXT_BYTES: usize = 300;
-/// How many [`DatabaseState::recent_copies`] are kept.
-const MAX_RECENT_COPIES: usize = 8;
-
 /// The state of a database after the applied log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DatabaseState {
@@ -33,9 +30,9 @@ pub struct DatabaseState {
     pub agent_label: String,
     /// The file that the agent ships, if known.
     pub file: Option<v1::FileId>,
-    /// The numbers of the other copies that were followed since the content last changed. They continue the newest
-    /// state just as well.
-    pub recent_copies: Vec<u64>,
+    /// The number of the copy that an old one with the same content has displaced, while its agent was away. It may come
+    /// back until the content changes. 0 if there is none.
+    pub displaced_copy: u64,
     /// Index of the log entry with the newest claim: no later append has an older epoch.
     pub claimed_at: u64,
     /// The parts of an incomplete segment that have arrived under the current epoch.
@@ -79,7 +76,7 @@ impl DatabaseState {
             agent_id: 0,
             agent_label: String::new(),
             file: None,
-            recent_copies: Vec::new(),
+            displaced_copy: 0,
             claimed_at: 0,
             open: None,
             destinations: BTreeMap::new(),
@@ -93,10 +90,7 @@ impl DatabaseState {
         self.epoch = Epoch(self.epoch.0 + 1);
         self.agent_id = command.agent_id;
         self.agent_label = shorten(&command.agent_label, MAX_LABEL_BYTES).to_owned();
-        let copy_of = |file: Option<v1::FileId>| file.map_or(0, |file| file.copy);
-        self.recent_copies.insert(0, copy_of(self.file));
-        self.recent_copies.retain(|copy| ![0, copy_of(command.file)].contains(copy));
-        self.recent_copies.truncate(MAX_RECENT_COPIES);
+        self.displaced_copy = command.displaced_copy;
         self.file = command.file;
         self.claimed_at = index;
         if self.open.take().is_some() {
@@ -214,7 +208,7 @@ impl DatabaseState {
         };
         self.removal = None;
         if record.checksum_after != record.checksum_before {
-            self.recent_copies.clear();
+            self.displaced_copy = 0;
         }
         self.head = v1::Head {
             lineage: self.head.lineage,

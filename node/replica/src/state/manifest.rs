@@ -61,7 +61,7 @@ impl ClusterState {
                 agent_label: manifest.agent_label,
                 claimed_at: manifest.claimed_at,
                 file: manifest.file,
-                recent_copies: manifest.recent_copies,
+                displaced_copy: manifest.displaced_copy,
                 open: manifest.open.map(open_segment).transpose()?,
                 destinations: manifest
                     .destinations
@@ -97,7 +97,7 @@ impl DatabaseState {
             agent_label: self.agent_label.clone(),
             claimed_at: self.claimed_at,
             file: self.file,
-            recent_copies: self.recent_copies.clone(),
+            displaced_copy: self.displaced_copy,
             open: self.open.as_ref().map(|open| v1::OpenSegment {
                 stream: open.stream,
                 first: open.first.0,

@@ -23,9 +23,9 @@ pub struct DatabaseView {
     pub agent_label: String,
     /// The file that the agent ships, if known.
     pub file: Option<v1::FileId>,
-    /// The numbers of the other copies that were followed since the content last changed. They continue the newest
-    /// state just as well.
-    pub recent_copies: Vec<u64>,
+    /// The number of the copy that an old one with the same content has displaced, while its agent was away. It may come
+    /// back until the content changes. 0 if there is none.
+    pub displaced_copy: u64,
     /// Index of the log entry with the newest claim: no later append has an older epoch.
     pub claimed_at: u64,
     /// Progress of each destination that ever reported any, by name.

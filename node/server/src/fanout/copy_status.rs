@@ -93,7 +93,7 @@ impl FollowedCopy {
         let source = DestinationSource::new(Arc::clone(destination), database.clone());
         let listing = source.list(SearchScope::Narrow).await.ok()?;
         let newest = listing.newest(When::Newest).filter(|newest| *newest != self.lineage)?;
-        let origin = listing.origins.get(&newest).filter(|origin| origin.copy != self.copy)?;
+        let origin = listing.origins.get(&newest).filter(|origin| ![0, self.copy].contains(&origin.copy))?;
         let is_later = listing.line_of(newest).contains(&self.lineage);
         (is_later && competing_lineages(&source, &listing, When::Newest).await.is_empty())
             .then(|| origin.agent_label.clone())

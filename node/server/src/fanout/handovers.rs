@@ -24,9 +24,9 @@ impl RecordedCopy {
         last.map_or(Self { copy: view.origin.copy, epoch: Epoch(0) }, Self::from)
     }
 
-    /// The handover that the destination lacks, if the cluster follows another copy by now.
+    /// The handover that the destination lacks, if the cluster follows another copy by now, and for good.
     pub(super) fn due(self, view: &DatabaseView) -> Option<Handover> {
-        let to = view.file.map(|file| file.copy).filter(|copy| *copy != self.copy)?;
+        let to = view.file.map(|file| file.copy).filter(|copy| *copy != self.copy && view.displaced_copy == 0)?;
         // A cluster that was recovered from a node that was behind uses some epochs again.
         let epoch = view.epoch.max(Epoch(self.epoch.0.saturating_add(1)));
         Some(Handover { lineage: Lineage(view.head.lineage), epoch, from: self.copy, to })

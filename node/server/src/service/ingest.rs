@@ -39,7 +39,7 @@ use seawall_replica::store::image::ImageStore;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::claim::{Holder, Situation};
-use self::copies::{is_same_file, numbered};
+use self::copies::{displaced_by, is_same_file, numbered};
 pub(crate) use self::receipt::receipt;
 use self::receipt::{invalid, not_leader};
 pub use self::streams::Streams;
@@ -154,6 +154,7 @@ impl Shared {
         let ousted = claim::held_by(&Situation { take_over: false, ..situation }).cloned();
         let view = self.replica.database(&database);
         let known = view.as_ref().and_then(|view| view.file);
+        let displaced_copy = view.as_ref().map_or(0, |view| displaced_by(view, &request));
         let is_same_file = is_same_file(known, request.file);
         match view {
             None => {
@@ -179,6 +180,7 @@ impl Shared {
             cluster: self.replica.cluster().name,
             file,
             noted: request.noted,
+            displaced_copy,
         };
         let command = v1::Command { command: Some(v1::command::Command::Claim(claim)) };
         match self.replica.propose(command, Bytes::new()).await {

@@ -33,7 +33,7 @@ fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool, is_
         || view.agent_id == claim.agent_id
         || claim.checksum == Some(view.head.checksum)
         || is_noted
-        || claim.file.is_some_and(|file| view.recent_copies.contains(&file.copy))
+        || claim.file.is_some_and(|file| file.copy != 0 && file.copy == view.displaced_copy)
         || match (view.file, claim.file) {
             (Some(known), Some(claimed)) => {
                 let is_place = view.agent_label == claim.agent_label && !mutant("host-known-by-its-file-alone");
@@ -41,9 +41,9 @@ fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool, is_
                     // A machine may be reset to a state before its file was replaced. Another machine may have the same
                     // name.
                     let is_machine = known.machine != 0 && known.machine == claimed.machine;
-                    let is_of_earlier = claim.noted.is_some_and(|noted| noted.lineage != view.head.lineage);
+                    let is_of_earlier = claim.noted.is_some_and(|noted| noted.txid == 0 && noted.lineage != view.head.lineage);
                     let is_duplicate = (is_shipping || is_of_earlier) && is_elsewhere(known, claimed);
-                    known.copy == claimed.copy && !is_duplicate || is_place && is_machine
+                    known.copy == claimed.copy && !is_duplicate || lacks_new_number(known, claimed) || is_place && is_machine
                 } else {
                     // Some file systems cannot store the number in the file. Then the location decides.
                     is_place || (known.file_system, known.inode) == (claimed.file_system, claimed.inode)
@@ -59,11 +59,38 @@ fn is_elsewhere(known: v1::FileId, claimed: v1::FileId) -> bool {
     (known.machine, known.file_system, known.inode) != (claimed.machine, claimed.file_system, claimed.inode)
 }
 
+/// Whether the claimed file is the known one, whose note has missed the number that it got after a move.
+fn lacks_new_number(known: v1::FileId, claimed: v1::FileId) -> bool {
+    claimed.copy != 0 && claimed.copy == known.former_copy && !is_elsewhere(known, claimed)
+}
+
 /// The claimed file, with the number that identifies it from now on, wherever it turns up. It gets a new one if it has
 /// none, or has been moved: the move may have left a file with the old number behind.
 pub(super) fn numbered(known: Option<v1::FileId>, claimed: v1::FileId) -> v1::FileId {
-    let has_moved = known.is_some_and(|known| known.copy == claimed.copy && is_elsewhere(known, claimed));
-    v1::FileId { copy: if claimed.copy == 0 || has_moved { random::u64() } else { claimed.copy }, ..claimed }
+    let (copy, former_copy) = match known {
+        _ if claimed.copy == 0 => (random::u64(), 0),
+        Some(known) if lacks_new_number(known, claimed) => (known.copy, known.former_copy),
+        Some(known) if known.copy == claimed.copy && is_elsewhere(known, claimed) => (random::u64(), claimed.copy),
+        _ => (claimed.copy, 0),
+    };
+    v1::FileId { copy, former_copy, ..claimed }
+}
+
+/// The copy that may come back if `claim` is granted; 0 if there is none. An old copy that still has the newest state is
+/// followed like any other. But nobody has chosen it, and the application may go on with the one that it displaces.
+pub(super) fn displaced_by(view: &DatabaseView, claim: &v1::ClaimRequest) -> u64 {
+    let (Some(known), Some(claimed)) = (view.file, claim.file) else { return 0 };
+    let was_followed = FollowedCopy::of(v1::FileNote { copy: claimed.copy, state: claim.noted }).is_some();
+    if claim.take_over || claim.new_lineage || !was_followed || claimed.copy == view.displaced_copy {
+        0
+    } else if view.displaced_copy != 0 {
+        view.displaced_copy
+    } else if claim.checksum == Some(view.head.checksum) {
+        // An agent sends the checksum only if nothing else speaks for its copy.
+        known.copy
+    } else {
+        0
+    }
 }
 
 /// Whether the claimed file is the one that was shipped. If another was put in its place, an old WAL may still be
@@ -169,7 +196,7 @@ mod tests {
     use super::*;
 
     fn file(inode: u64, copy: u64) -> Option<v1::FileId> {
-        Some(v1::FileId { file_system: 1, inode, copy, machine: 1 })
+        Some(v1::FileId { file_system: 1, inode, copy, machine: 1, former_copy: 0 })
     }
 
     fn view(copy: u64) -> DatabaseView {
@@ -180,7 +207,7 @@ mod tests {
             agent_id: 1,
             agent_label: "one:/app.db".to_owned(),
             file: file(1, copy),
-            recent_copies: vec![6],
+            displaced_copy: 6,
             claimed_at: 1,
             destinations: BTreeMap::new(),
             verifications: BTreeMap::new(),
@@ -209,7 +236,7 @@ mod tests {
         assert!(may_follow(0, "two:/app.db", file(1, 0)), "a file system without attributes");
         assert!(!may_follow(0, "two:/app.db", file(2, 0)));
         assert!(!may_follow(7, "two:/app.db", file(2, 0)));
-        assert!(may_follow(7, "two:/app.db", file(2, 6)), "nothing has changed since it was followed");
+        assert!(may_follow(7, "two:/app.db", file(2, 6)), "an old copy has displaced it");
     }
 
     #[test]
@@ -221,6 +248,33 @@ mod tests {
         let noted = Some(v1::State { lineage: 4, ..v1::State::default() });
         let of_earlier_lineage = v1::ClaimRequest { noted, ..claim("two:/app.db", file(4, 7)) };
         assert!(!super::may_follow(&view(7), &of_earlier_lineage, false, false));
+        let noted = Some(v1::State { lineage: 4, txid: 3, ..v1::State::default() });
+        let restored_in_place = v1::ClaimRequest { noted, ..claim("two:/app.db", file(4, 7)) };
+        assert!(super::may_follow(&view(7), &restored_in_place, false, false));
+    }
+
+    #[test]
+    fn a_moved_file_is_known_even_if_its_new_number_does_not_reach_it() {
+        seawall_host::real::install();
+        let (left_behind, moved) = (file(1, 7), file(4, 7));
+        let known = numbered(left_behind, moved.unwrap());
+        assert_ne!(known.copy, 7);
+        assert_eq!(numbered(Some(known), moved.unwrap()), known);
+        let view = DatabaseView { file: Some(known), ..view(7) };
+        assert!(may_follow(&view, &claim("three:/app.db", moved), false, false));
+        assert!(!may_follow(&view, &claim("three:/app.db", left_behind), false, false));
+    }
+
+    #[test]
+    fn only_an_old_copy_that_nobody_has_chosen_leaves_room_for_the_one_that_it_displaces() {
+        let noted = |txid| Some(v1::State { lineage: 5, txid, ..v1::State::default() });
+        let old = v1::ClaimRequest { noted: noted(0), checksum: Some(99), ..claim("two:/app.db", file(2, 8)) };
+        let alone = DatabaseView { displaced_copy: 0, ..view(7) };
+        assert_eq!(displaced_by(&alone, &old), 7);
+        assert_eq!(displaced_by(&view(7), &old), 6, "a second old copy");
+        assert_eq!(displaced_by(&view(7), &v1::ClaimRequest { file: file(3, 6), ..old.clone() }), 0, "it is back");
+        assert_eq!(displaced_by(&alone, &v1::ClaimRequest { take_over: true, ..old.clone() }), 0);
+        assert_eq!(displaced_by(&alone, &v1::ClaimRequest { noted: noted(9), ..old }), 0, "it was restored");
     }
 
     #[test]

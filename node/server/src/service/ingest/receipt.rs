@@ -116,7 +116,7 @@ mod tests {
             agent_label: String::new(),
             claimed_at: 0,
             file: None,
-            recent_copies: Vec::new(),
+            displaced_copy: 0,
             destinations: watermarks.iter().map(progress).collect(),
             verifications: Default::default(),
             origin: Default::default(),

@@ -387,7 +387,7 @@ impl CommittedLog for TestLog {
             agent_label: String::new(),
             claimed_at: 0,
             file: None,
-            recent_copies: Vec::new(),
+            displaced_copy: 0,
             destinations,
             verifications: BTreeMap::new(),
             origin: v1::Origin { parent: state.noted, ..v1::Origin::default() },
