@@ -46,6 +46,7 @@ mod reload;
 mod restore_follow;
 mod restore_from_cluster;
 #[cfg(feature = "remote")]
+mod restore_memory;
 mod restore_sources;
 mod security_limits;
 mod security_revocation;
