@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "the replacement that `clippy.toml` names")]
 
 mod application;
+mod blocking;
 mod call_error;
 mod disk;
 #[cfg(any(feature = "mutants", debug_assertions))]
@@ -69,7 +70,7 @@ impl World for RealWorld {
     }
 
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {
-        tokio::task::spawn_blocking(job);
+        blocking::spawn(job);
     }
 
     fn now(&self) -> Instant {

@@ -33,7 +33,7 @@ fn job<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static)
         if MAY_BLOCK.get() {
             return work();
         }
-        match tokio::task::spawn_blocking(work).await {
+        match super::blocking::spawn(work).await {
             Ok(outcome) => outcome,
             // The runtime is shutting down, and this task with it. That is not a disk error.
             Err(error) if error.is_cancelled() => pending().await,
@@ -132,7 +132,7 @@ impl Disk for RealDisk {
     fn run(&self, work: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
         async move {
             let runtime = Handle::current();
-            let running = tokio::task::spawn_blocking(move || {
+            let running = super::blocking::spawn(move || {
                 MAY_BLOCK.set(true);
                 let outcome = catch_unwind(AssertUnwindSafe(|| runtime.block_on(work)));
                 MAY_BLOCK.set(false);
