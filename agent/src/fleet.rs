@@ -151,7 +151,7 @@ impl Fleet {
         let DatabaseConfig { path, name, take_over, new_lineage } = config;
         let shared = Arc::new(Shared::default());
         let Common { agent_id, cluster, sizes, known_defects } = &self.common;
-        let label = format!("{}:{}", process::host_name(), path.display());
+        let label = label_of(&path);
         self.databases.insert(DatabaseHandle {
             name: name.clone(),
             path: path.clone(),
@@ -309,4 +309,9 @@ impl Fleet {
             });
         }
     }
+}
+
+/// What the cluster and people call this machine's copy of a database at `path`: `HOST:PATH`.
+pub fn label_of(path: &Path) -> String {
+    format!("{}:{}", process::host_name(), path.display())
 }

@@ -37,6 +37,7 @@ mod which_cluster;
 
 pub use cluster_clock::ClusterClock;
 pub use databases::Databases;
+pub use fleet::label_of;
 pub use leader_client::{LeaderClient, Leaderless, Refusal, Reply};
 pub use placement::Placement;
 pub use receipt::Receipt;

@@ -4,9 +4,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use seawall_agent::label_of;
 use seawall_destination::Identities;
 use seawall_host::disk::{File, OpenMode};
-use seawall_host::{disk, local, process, task};
+use seawall_host::{disk, local, task};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::v1::Origin;
 use seawall_server::fanout::{Inherited, Successor};
@@ -139,7 +140,7 @@ async fn restore_one(
         disk::create_directories(directory).await.map_err(|error| failure(&error))?;
     }
     let progress = TerminalProgress::logging();
-    let holder = format!("{}:{}", process::host_name(), path.display());
+    let holder = label_of(path);
     let source = Inherited { source: source_of(locations, name), successor, database: name, holder };
     let mut restored = restore(&source, &options, &progress).await;
     // Two machines wrote for a while, as when one container replaces another. There is nobody to ask.

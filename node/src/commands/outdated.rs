@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use prost::Message;
+use seawall_agent::label_of;
 use seawall_host::time::{self, Instant};
-use seawall_host::{local, process, task};
+use seawall_host::{local, task};
 use seawall_proto::FILE_NOTE;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Lineage, Txid};
@@ -110,7 +111,7 @@ pub(super) async fn refuse_left_behind(
 
 /// What the cluster says about the copy at `path`.
 fn status_in(view: DatabaseView, followed: FollowedCopy, inode: u64, path: &Path) -> CopyStatus {
-    let is_here = view.agent_label == format!("{}:{}", process::host_name(), path.display());
+    let is_here = view.agent_label == label_of(path);
     let is_known =
         |file: FileId| file.copy == followed.copy || (file.former_copy, file.inode) == (followed.copy, inode);
     if is_here || view.file.is_none_or(is_known) || view.displaced_copy == followed.copy {
