@@ -17,6 +17,7 @@ pub const MAX_LABEL_BYTES: usize = 512;
 
 /// The longest text of a verification's result that is kept, in bytes.
 const MAX_VERIFICATION_TEXT_BYTES: usize = 300;
+
 /// The state of a database after the applied log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DatabaseState {

@@ -41,9 +41,10 @@ fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool, is_
                     // A machine may be reset to a state before its file was replaced. Another machine may have the same
                     // name.
                     let is_machine = known.machine != 0 && known.machine == claimed.machine;
-                    let is_of_earlier = claim.noted.is_some_and(|noted| noted.txid == 0 && noted.lineage != view.head.lineage);
+                    let is_of_earlier = followed_copy(claim).is_some_and(|copy| copy.lineage.0 != view.head.lineage);
                     let is_duplicate = (is_shipping || is_of_earlier) && is_elsewhere(known, claimed);
-                    known.copy == claimed.copy && !is_duplicate || lacks_new_number(known, claimed) || is_place && is_machine
+                    let has_number = known.copy == claimed.copy && !is_duplicate;
+                    has_number || lacks_new_number(known, claimed) || is_place && is_machine
                 } else {
                     // Some file systems cannot store the number in the file. Then the location decides.
                     is_place || (known.file_system, known.inode) == (claimed.file_system, claimed.inode)
@@ -52,6 +53,11 @@ fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool, is_
             // Early agents did not say which file they ship.
             _ => true,
         }
+}
+
+/// The claimed file, if a cluster has followed it.
+fn followed_copy(claim: &v1::ClaimRequest) -> Option<FollowedCopy> {
+    FollowedCopy::of(v1::FileNote { copy: claim.file?.copy, state: claim.noted })
 }
 
 /// Whether the claimed file is another one than the known, or on another machine.
@@ -80,7 +86,7 @@ pub(super) fn numbered(known: Option<v1::FileId>, claimed: v1::FileId) -> v1::Fi
 /// followed like any other. But nobody has chosen it, and the application may go on with the one that it displaces.
 pub(super) fn displaced_by(view: &DatabaseView, claim: &v1::ClaimRequest) -> u64 {
     let (Some(known), Some(claimed)) = (view.file, claim.file) else { return 0 };
-    let was_followed = FollowedCopy::of(v1::FileNote { copy: claimed.copy, state: claim.noted }).is_some();
+    let was_followed = followed_copy(claim).is_some();
     if claim.take_over || claim.new_lineage || !was_followed || claimed.copy == view.displaced_copy {
         0
     } else if view.displaced_copy != 0 {
@@ -156,8 +162,7 @@ impl Shared {
         if claim.new_lineage || mutant("old-copy-followed") || self.replica.database(database).is_some() {
             return None;
         }
-        let note = v1::FileNote { copy: claim.file.map_or(0, |file| file.copy), state: claim.noted };
-        if let Some(copy) = FollowedCopy::of(note).filter(|_| !mutant("handovers-ignored")) {
+        if let Some(copy) = followed_copy(claim).filter(|_| !mutant("handovers-ignored")) {
             match copy.status(&self.fanout.destinations().list(), database).await {
                 CopyStatus::Superseded(label) => return Some(label),
                 // After a loss, this concerns all databases.
