@@ -112,31 +112,28 @@ pub(super) fn parse_http(
 
 // ---- the format of the file
 
-/// Databases must be in WAL mode. Those that are missing, locked or in another mode are logged and retried. Changes to
-/// `dbs`, `tls` and the token take effect on SIGHUP, all others at the next start.
+/// SIGHUP reloads `dbs`, `tls` and the token. Databases that are missing, locked or not in WAL mode are logged and
+/// retried.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct RawAgentFile {
-    /// Addresses of the cluster's nodes, as `HOST:PORT`. One that answers is enough: it names the others.
+    /// The nodes, as `HOST:PORT`; one that answers is enough.
     #[schemars(length(min = 1))]
     cluster: Vec<Written<Address>>,
-    /// Unix socket for `seawall sync`. Default: `agent.sock`, next to this file.
+    /// Unix socket for `seawall sync`. Default: `./agent.sock`.
     socket: Option<Written<PathBuf>>,
-    /// `HOST:PORT` for `/metrics` and `/healthz`, in plain text. `/healthz` answers 200 while all commits reach the
-    /// cluster, otherwise 503 with the reason. Default: not served.
+    /// `HOST:PORT` for docs/metrics.md, in plain text. Default: not served.
     #[serde(default, deserialize_with = "present")]
     http: Option<Written<Address>>,
-    /// `true`: anyone may read `http`, whatever address it listens on.
+    /// `true`: anyone may read `http` in plain text, on any address.
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = false))]
     http_insecure: Option<Written<bool>>,
-    /// The SQLite files, as paths or patterns: `[ /srv/shop/app.db, "/srv/tenants/*.db" ]`. New files that match are
-    /// picked up at once. To choose a name yourself: `{ path: app.db, name: shop }`.
+    /// The SQLite files. New matches of a pattern are picked up at once.
     #[schemars(length(min = 1))]
     #[schemars(with = "Vec<RawDatabases>")]
     dbs: Vec<Spanned<RawDatabases>>,
-    /// The size up to which a database's WAL grows to keep each transaction while the cluster is unreachable; beyond
-    /// it, commits are merged and shipped as one transaction. With a unit; at least 16 MiB.
+    /// How far a WAL may grow to keep commits separate while they cannot be shipped. With a unit; at least 16 MiB.
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = show(AgentSizes::default().wal_bytes)))]
     wal_limit: Option<Written<Size>>,
@@ -147,10 +144,10 @@ pub(super) struct RawAgentFile {
     /// The token itself, such as `${SEAWALL_TOKEN}`. Default: none; with `tls`, required without `token-file`.
     #[serde(default, deserialize_with = "present")]
     token: Option<Written<String>>,
-    /// A file with the agent's token, reloaded when it changes. Default: none; with `tls`, required without `token`.
+    /// A file with the token, reloaded when it changes. Default: none; with `tls`, required without `token`.
     #[serde(default, deserialize_with = "present")]
     token_file: Option<Written<PathBuf>>,
-    /// `true`: connect to other machines in plain text, without verifying that they are nodes; only without `tls`.
+    /// `true`: connect in plain text, without verifying the nodes; only without `tls`.
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = false))]
     insecure: Option<Written<bool>>,

@@ -28,19 +28,17 @@ const REMINDER_INTERVALS: RangeInclusive<Duration> = Duration::from_secs(1)..=Du
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct RawAlerts {
-    /// The URL that each alert is sent to, or a list of URLs: a webhook of Slack, Discord, Mattermost or Teams, or your
-    /// own; see docs/alerts.md. Default: none.
+    /// One or more URLs for docs/alerts.md: Slack, Discord, Mattermost, Teams, or your own. Default: none.
     #[serde(default, deserialize_with = "present")]
     webhook: Option<RawUrls>,
-    /// The URL that is called every minute while all is well, or a list of URLs: a service that raises the alarm when
-    /// the calls stop. Default: none.
+    /// One or more URLs to call every minute while all is well. Default: none.
     #[serde(default, deserialize_with = "present")]
     heartbeat: Option<RawUrls>,
-    /// How long a problem must last before you are told; 1 s to 24 h.
+    /// How long a problem must last to raise an alert; 1 s to 24 h.
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = span(AlertsConfig::default().after)))]
     after: Option<Written<Duration>>,
-    /// How often you are reminded of a problem that lasts; 1 s to a year, `0s` for never.
+    /// Time between reminders; 1 s to a year, `0s` for never.
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = AlertsConfig::default().reminder_interval.map(span)))]
     reminder_interval: Option<Written<Duration>>,

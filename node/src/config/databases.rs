@@ -140,22 +140,18 @@ impl JsonSchema for RawDatabases {
     }
 }
 
-/// Each entry is the path of a SQLite file, or a pattern such as `/srv/tenants/**/*.db`; the databases are named after
-/// their files. Or it has keys: `path` and `name` for one database, `dir` and `pattern` for many.
+/// Each entry is a path, a pattern such as `/srv/**/*.db`, or has these keys.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct RawDatabase {
     /// The SQLite file. Default: none; required without `dir`.
     path: Option<Written<PathBuf>>,
-    /// A directory to search for databases. Symbolic links in it are not followed. Default: none; required without
-    /// `path`.
+    /// A directory to search, without following symbolic links. Default: none; required without `path`.
     dir: Option<Written<PathBuf>>,
-    /// Which files in `dir` are databases: `*.db`, or `**/*.db` to include subdirectories. Default: none; required with
-    /// `dir`.
+    /// `*.db`, or `**/*.db` to include subdirectories. Default: none; required with `dir`.
     pattern: Option<Written<String>>,
-    /// Its name in the cluster, such as `app` or `tenants/acme`: up to 200 letters, digits, `.`, `_`, `-`, in parts
-    /// joined by `/`. With `dir`, `{path}` stands for the file's path relative to it, and `{stem}` for the same without
-    /// the extension. Default: the file's name; with `dir`, `{path}`.
+    /// Up to 200 letters, digits, `.`, `_`, `-`, in parts joined by `/`. With `dir`, `{path}` is the file's relative
+    /// path, and `{stem}` that path without the extension. Default: the file's name; with `dir`, `{path}`.
     name: Option<Written<String>>,
 }
 

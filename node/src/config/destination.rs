@@ -159,67 +159,59 @@ impl Deref for RawDestination {
     }
 }
 
-/// Each entry is the URL of a destination, or has these keys.
+/// Each entry is a URL, or has these keys.
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct RawGeneral {
-    /// Its name in receipts, status and metrics: letters, digits, `.`, `_`, `-`; not `all`, `node` or `quorum`. Default: the last part
-    /// of its URL.
+    /// Letters, digits, `.`, `_`, `-`; not `all`, `node` or `quorum`. Default: the last part of its URL.
     pub(super) name: Option<Written<String>>,
-    /// Where it is: `file:///directory` (the same one on every node, see docs/destinations.md#directories),
-    /// `s3://bucket/prefix`, `gs://bucket/prefix`, `abs://account@container/prefix`, `sftp://user@host/directory`,
-    /// `webdavs://host/directory`; a database is stored at `<url>/<database>`.
+    /// Each database is stored at `<url>/<database>`; see docs/destinations.md.
     pub(super) url: Written<Url>,
-    /// How often new transactions are uploaded; 100 ms to 24 h.
+    /// Time between uploads; 100 ms to 24 h.
     #[schemars(extend("default" = span(Windows::default().upload_interval)))]
     pub(super) upload_interval: Option<Written<Duration>>,
-    /// Upload earlier once this much has been collected, which is held in memory; 64 KiB to 1 GiB. Merged objects up to
-    /// this size are sent in one request.
+    /// Upload early once this much is waiting in memory; 64 KiB to 1 GiB. Larger merged objects are sent in parts.
     #[schemars(extend("default" = show(Windows::default().upload_bytes)))]
     pub(super) upload_size: Option<Written<Size>>,
-    /// How often recent changes are merged into one object; 1 s to 30 days, `0s` for never.
+    /// How often changes are merged into one object; 1 s to 30 days, `0s` for never.
     #[schemars(extend("default" = span(Windows::default().level_one_interval)))]
     pub(super) level_1_interval: Option<Written<Duration>>,
-    /// How often changes are merged again, into a larger object; longer than `level-1-interval`, `0s` for never.
+    /// How often they are merged again; longer than `level-1-interval`, `0s` for never.
     #[schemars(extend("default" = span(Windows::default().level_two_interval)))]
     pub(super) level_2_interval: Option<Written<Duration>>,
-    /// How often a database that changes gets a new snapshot; 1 min to a year, longer than the levels' intervals.
+    /// Time between snapshots of a changing database; 1 min to a year, longer than the level intervals.
     #[schemars(extend("default" = span(Windows::default().snapshot_interval)))]
     pub(super) snapshot_interval: Option<Written<Duration>>,
-    /// Take a snapshot earlier once the merged objects since the last one are larger than the database and larger than
-    /// this; without level 1, the objects of level 0 count.
+    /// Take a snapshot early once the merged objects since the last (without level 1, all objects) exceed both this and
+    /// the database's size.
     #[schemars(extend("default" = show(Windows::default().snapshot_min_bytes)))]
     pub(super) snapshot_size: Option<Written<Size>>,
-    /// How long history is kept; see docs/history.md.
+    /// How long history is kept.
     #[schemars(extend("default" = span(Retention::default().age)))]
     pub(super) retention: Option<Written<Duration>>,
-    /// How many of the newest snapshots are kept however old they are, with the history after them; at least 1.
+    /// How many recent snapshots are always kept, with later history; at least 1.
     #[schemars(extend("default" = Retention::default().snapshots))]
     pub(super) retention_snapshots: Option<Written<NonZeroU64>>,
-    /// How long every single transaction is kept; at most `retention-level-1`. Default: `24h`, or `retention-level-1`
-    /// if that is less.
+    /// How long each transaction is kept. Default: `24h`; never more than `retention-level-1`.
     pub(super) retention_transactions: Option<Written<Duration>>,
-    /// How long the objects of level 1 are kept; at most `retention`. Default: `168h`, or `retention` if that is less.
+    /// How long level 1 is kept. Default: `168h`; never more than `retention`.
     pub(super) retention_level_1: Option<Written<Duration>>,
-    /// How long expired objects stay for restores that are still reading them; at least 1 min.
+    /// How long expired objects stay for running restores; at least 1 min.
     #[schemars(extend("default" = span(Retention::default().grace)))]
     pub(super) retention_grace: Option<Written<Duration>>,
-    /// `expired`: Seawall deletes expired objects there; `never`: it deletes nothing.
+    /// Which objects Seawall deletes: `expired`, or `never` any.
     #[schemars(extend("default" = "expired"))]
     pub(super) delete: Option<Written<Deletion>>,
-    /// How often every database there is verified, and lost or damaged objects are replaced; 1 s to a year, `0s` for
-    /// never.
+    /// Time between verifications; 1 s to a year, `0s` for never.
     #[schemars(extend("default" = VerificationOptions::default().interval.map(span)))]
     verify_interval: Option<Written<Duration>>,
-    /// How many bytes a second verification may read there, with a unit; at least 64 KiB.
+    /// Bytes a second that verification may read, with a unit; at least 64 KiB.
     #[schemars(extend("default" = show(VerificationOptions::default().bandwidth)))]
     verify_bandwidth: Option<Written<Size>>,
-    /// `quick` or `full`: SQLite also checks the newest state, which temporarily takes as much disk space as the
-    /// database on the leader.
+    /// `quick` or `full`: SQLite also checks the newest state, in a temporary copy on the leader's disk.
     #[schemars(extend("default" = "none"))]
     verify_integrity_check: Option<Written<IntegrityCheck>>,
-    /// Public keys (`age1…`, up to 8) to encrypt all objects for. Any one of the private keys can decrypt them; see
-    /// docs/destinations.md#encryption. Default: none (plain text).
+    /// Up to 8 public keys; any one private key decrypts the backups. Default: none.
     #[serde(default, deserialize_with = "present")]
     encrypt: Option<RawEncryption>,
 }

@@ -21,14 +21,13 @@ const SHARES: RangeInclusive<u8> = 5..=90;
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct RawDisk {
-    /// How much space the data directory may use, with a unit (`MiB`, `GiB`, `GB` …); at least 64 MiB. Default: the
-    /// size of the file system.
+    /// Space for the data directory, with a unit (`MiB`, `GiB`, `GB` …); at least 64 MiB. Default: the whole file
+    /// system.
     budget: Option<Written<Size>>,
-    /// How much of it must stay free: with less, nodes refuse new transactions; 4 MiB to half of the budget. Default: 5
-    /// % of the budget, but 256 MiB to 4 GiB, and at most a quarter.
+    /// Space that must stay free; 4 MiB to half the budget. Default: 5 % of the budget, but 256 MiB to 4 GiB, and at
+    /// most a quarter.
     reserve: Option<Written<Size>>,
-    /// How much of the budget the log may use for destinations that lag behind; 5 % to 90 %. A destination that needs
-    /// more is detached.
+    /// Share of the budget for log that lagging destinations need; 5 % to 90 %.
     #[schemars(extend("default" = format!("{}%", DiskConfig::default().destination_share)))]
     destination_share: Option<Written<Percent>>,
 }

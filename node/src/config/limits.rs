@@ -23,26 +23,25 @@ const STREAMS: RangeInclusive<usize> = 16..=100_000;
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct RawLimits {
-    /// Maximum number of connections, at `node.listen` and `node.http` each.
+    /// Connections at each of `node.listen` and `node.http`.
     #[schemars(extend("default" = Limits::default().connections))]
     connections: Option<Written<NonZeroU64>>,
-    /// Maximum number of connections that are not authenticated yet.
+    /// Connections not yet authenticated.
     #[schemars(extend("default" = Limits::default().connections_waiting))]
     connections_waiting: Option<Written<NonZeroU64>>,
-    /// How long a client may take to authenticate; 1 s to 24 h.
+    /// Time to authenticate; 1 s to 24 h.
     #[schemars(extend("default" = span(Limits::default().handshake_timeout)))]
     handshake_timeout: Option<Written<Duration>>,
-    /// Close connections without a call for this long; 1 s to 24 h.
+    /// Time until an idle connection is closed; 1 s to 24 h.
     #[schemars(extend("default" = span(Limits::default().idle_timeout)))]
     idle_timeout: Option<Written<Duration>>,
-    /// Maximum size of a request's headers; 4 KiB to 1 MiB.
+    /// Size of a request's headers; 4 KiB to 1 MiB.
     #[schemars(extend("default" = size::show(Limits::default().header_bytes.into())))]
     header_size: Option<Written<Size>>,
-    /// Maximum number of concurrent calls on a connection; at least 16.
+    /// Concurrent calls on a connection; at least 16.
     #[schemars(extend("default" = Limits::default().streams))]
     streams_per_connection: Option<Written<NonZeroU64>>,
-    /// How many connections from an address may fail to authenticate in a minute; most others from there are then
-    /// closed at once until the minute is over.
+    /// Failed authentications from one address, after which most of its connections are closed until the minute ends.
     #[schemars(extend("default" = Limits::default().failures_per_minute))]
     failures_per_minute: Option<Written<NonZeroU64>>,
 }

@@ -313,14 +313,13 @@ impl JsonSchema for RawMachine {
     }
 }
 
-/// Each entry is the address of a machine, or has keys: `{ address: 10.0.0.3, witness: true }`.
+/// Each entry is an address, or has these keys.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct RawMachineKeys {
-    /// Its address, with a port if it is not 7400.
+    /// `HOST`, or `HOST:PORT` if the port is not 7400.
     address: Written<String>,
-    /// `true`: it votes and keeps the log, but no databases, so a small disk is enough; see
-    /// docs/machines.md#a-small-third-machine. One machine may be a witness.
+    /// `true`: it keeps no databases; see docs/machines.md#a-small-third-machine.
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = false))]
     witness: Option<Written<bool>>,

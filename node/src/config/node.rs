@@ -144,8 +144,7 @@ fn parse_members(document: &Document<'_>, raw: &RawCluster) -> Result<Vec<Member
 
 // ---- the format of the file
 
-/// Changes to `tokens` and `quotas` take effect at once, those to `destinations` and `alerts` on SIGHUP, all others at
-/// the next start.
+/// SIGHUP reloads `destinations` and `alerts`; changes to `tokens` and `quotas` apply at once.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct RawNodeFile {
@@ -157,7 +156,7 @@ pub(super) struct RawNodeFile {
     /// free.
     #[serde(default)]
     disk: RawDisk,
-    /// Where the leader uploads backups to; the same list on every node. Default: none.
+    /// Where backups go; the same on every node. Default: none.
     #[serde(default)]
     destinations: Vec<RawDestination>,
     /// Whom to tell what needs attention; the same on every node; see docs/alerts.md.
@@ -167,14 +166,14 @@ pub(super) struct RawNodeFile {
     /// their revocation list; see docs/security.md. Default: none (loopback addresses only).
     #[serde(default, deserialize_with = "present")]
     tls: Option<RawTls>,
-    /// Tokens for agents and clients; only with `tls`. Default: none: only nodes may connect.
+    /// For agents and clients; only with `tls`. Default: none: only nodes may connect.
     #[serde(default, deserialize_with = "present")]
     #[schemars(with = "Vec<RawToken>")]
     tokens: Option<Spanned<Option<Vec<RawToken>>>>,
-    /// Limits for databases; the same list on every node. Default: none.
+    /// Limits for databases; the same on every node. Default: none.
     #[serde(default)]
     quotas: Vec<RawQuota>,
-    /// `true`: everything is in plain text, and open to anyone who can reach `node.listen`; only without `tls`.
+    /// `true`: plain text, open to anyone who can reach `node.listen`; only without `tls`.
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = false))]
     insecure: Option<Written<bool>>,
@@ -186,22 +185,19 @@ pub(super) struct RawNodeFile {
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 struct RawNode {
-    /// The id of this node, one of `cluster.nodes`.
+    /// Its id in `cluster.nodes`.
     id: Written<NonZeroU64>,
-    /// The directory for its log file, position log and images; each node needs its own.
+    /// Its own data directory.
     data_dir: Written<PathBuf>,
-    /// `HOST:PORT` for agents, peers and operators; may differ from the node's address in `cluster.nodes`, such as
-    /// `0.0.0.0:7400`.
+    /// `HOST:PORT` for agents, peers and operators, such as `0.0.0.0:7400`.
     listen: Written<Address>,
-    /// `HOST:PORT` for the status page, `/metrics`, `/healthz` and `/readyz`; over TLS unless it is a loopback address.
-    /// Default: not served.
+    /// `HOST:PORT` for the status page and docs/metrics.md; over TLS, except on loopback. Default: not served.
     http: Option<Written<Address>>,
-    /// `true`: anyone may read `node.http` in plain text, whatever address it listens on.
+    /// `true`: anyone may read `http` in plain text, on any address.
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = false))]
     http_insecure: Option<Written<bool>>,
-    /// `true`: this node votes and keeps the log, but no databases, so a small disk is enough; see
-    /// docs/machines.md#a-small-third-machine. One node of a cluster may be a witness.
+    /// `true`: it keeps no databases; see docs/machines.md#a-small-third-machine.
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = false))]
     witness: Option<Written<bool>>,
@@ -210,10 +206,9 @@ struct RawNode {
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 struct RawCluster {
-    /// The name of the cluster, up to 100 bytes and the same on every node. Nodes of other clusters are refused.
+    /// Up to 100 bytes, the same on every node.
     name: Written<String>,
-    /// All nodes, including this one; the same list on every node. It only matters for the first start: afterwards the
-    /// cluster keeps track of its members itself; see docs/operations.md#changing-the-cluster.
+    /// All nodes, the same on each; only used at the first start.
     nodes: Vec<RawMember>,
 }
 

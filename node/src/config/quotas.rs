@@ -17,25 +17,20 @@ const MIN_SIZE: u64 = 64 << 10;
 /// At this rate, the largest part of a transaction takes a few seconds.
 const MIN_RATE: u64 = 128 << 10;
 
-/// Each entry limits all databases of a token together, or each database whose name matches. Keys that are left out set
-/// no limit.
+/// Each entry needs either `token` or `databases`.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct RawQuota {
-    /// The name of one of the `tokens`. All of its databases share these limits. Default: none; required without
-    /// `databases`.
+    /// The name of a token, whose databases share these limits. Default: none.
     token: Option<Written<String>>,
-    /// Names and patterns, as in `tokens`. These limits apply to each database. Default: none; required without
-    /// `token`.
+    /// Names or patterns; the limits apply to each database. Default: none.
     #[schemars(with = "Option<Vec<Written<String>>>")]
     databases: Option<Spanned<Vec<Spanned<String>>>>,
-    /// Maximum number of databases; only with `token`. Default: no limit.
+    /// Number of databases; only with `token`. Default: unlimited.
     count: Option<Written<NonZeroU64>>,
-    /// Maximum size, with a unit; at least 64 KiB. Transactions that do not enlarge a database are always accepted.
-    /// Default: no limit.
+    /// Maximum size, with a unit; at least 64 KiB. Only growth is refused. Default: unlimited.
     size: Option<Written<Size>>,
-    /// Maximum number of compressed bytes shipped a second, with a unit; at least 128 KiB. Bursts may exceed it for ten
-    /// seconds. Default: no limit.
+    /// Compressed bytes a second, with a unit; at least 128 KiB. Ten-second bursts may exceed it. Default: unlimited.
     rate: Option<Written<Size>>,
 }
 

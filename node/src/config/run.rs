@@ -206,53 +206,45 @@ impl Keys {
 
 // ---- the format of the file
 
-/// Two keys are enough: `databases` and `destinations`. Changes to them and to `alerts` take effect on SIGHUP, all
-/// others at the next start.
+/// SIGHUP reloads `databases`, `destinations` and `alerts`.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct RawRunFile {
-    /// The SQLite files, as paths or patterns: `[ /srv/shop/app.db, "/srv/tenants/*.db" ]`. New files that match are
-    /// picked up at once. To choose a name yourself: `{ path: app.db, name: shop }`.
+    /// The SQLite files. New matches of a pattern are picked up at once.
     #[schemars(length(min = 1))]
     #[schemars(with = "Vec<RawDatabases>")]
     databases: Vec<Spanned<RawDatabases>>,
-    /// Where they are backed up to: `[ "s3://bucket/prefix" ]`. As in `node.yml`, but `upload-interval` defaults to
-    /// `1s` and `upload-size` to `4MiB`. Default: none.
+    /// Where backups go. Here, `upload-interval` defaults to `1s` and `upload-size` to `4MiB`. Default: none.
     #[serde(default)]
     destinations: Vec<RawDestination>,
     /// Whom to tell what needs attention; see docs/alerts.md.
     #[serde(default)]
     alerts: RawAlerts,
-    /// The machines that keep the databases together, including this one: `[ 10.0.0.1, 10.0.0.2, 10.0.0.3 ]`, with a
-    /// port if it is not 7400. Use the same file on all of them. Machines that you add join the cluster, and those that
-    /// you remove leave it. Default: this machine alone.
+    /// All machines, including this one. Default: this machine alone.
     #[schemars(with = "Option<Vec<RawMachine>>", length(min = 1))]
     machines: Option<Spanned<Vec<Spanned<RawMachine>>>>,
-    /// The secret by which the machines authenticate each other: at least 32 random characters, the same on all of
-    /// them, such as `${SEAWALL_SECRET}`. Default: none.
+    /// Authenticates the machines: at least 32 random characters, the same on each. Default: none.
     #[serde(default, deserialize_with = "present")]
     secret: Option<Written<String>>,
-    /// `true`: the machines talk in plain text, and do not authenticate each other.
+    /// `true`: the machines talk in plain text, without authentication.
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = false))]
     insecure: Option<Written<bool>>,
-    /// Where Seawall keeps its own data. Default: `seawall-data`, next to this file.
+    /// Where Seawall keeps its data. Default: `./seawall-data`.
     data_dir: Option<Written<PathBuf>>,
-    /// Unix socket for `seawall sync`; other commands use `node.sock` next to it. Default: `agent.sock`, next to this
-    /// file.
+    /// Unix socket for `seawall sync`. Default: `./agent.sock`.
     socket: Option<Written<PathBuf>>,
-    /// `HOST:PORT` for the status page, `/metrics`, `/healthz` and `/readyz`, in plain text. Default: not served.
+    /// `HOST:PORT` for the status page and docs/metrics.md, in plain text. Default: not served.
     #[serde(default, deserialize_with = "present")]
     http: Option<Written<Address>>,
-    /// `true`: anyone may read `http`, whatever address it listens on.
+    /// `true`: anyone may read `http` in plain text, on any address.
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = false))]
     http_insecure: Option<Written<bool>>,
     /// How much disk space Seawall's data may use.
     #[serde(default)]
     disk: RawDisk,
-    /// The size up to which a database's WAL grows to keep each transaction while Seawall cannot accept it; beyond it,
-    /// commits are merged and shipped as one transaction. With a unit; at least 16 MiB.
+    /// How far a WAL may grow to keep commits separate while they cannot be shipped. With a unit; at least 16 MiB.
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = show(AgentSizes::default().wal_bytes)))]
     wal_limit: Option<Written<Size>>,

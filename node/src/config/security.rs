@@ -297,13 +297,13 @@ pub(super) fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializ
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct RawTls {
-    /// The certificate, followed by any intermediate ones (PEM).
+    /// The certificate chain (PEM).
     cert: Written<PathBuf>,
     /// Its private key (PEM).
     key: Written<PathBuf>,
-    /// The CA certificates to trust (PEM).
+    /// Trusted CA certificates (PEM).
     ca: Written<PathBuf>,
-    /// The revocation list of these CAs (PEM), reloaded when it changes. Default: none.
+    /// Their revocation list (PEM), reloaded when it changes. Default: none.
     crl: Option<Written<PathBuf>>,
 }
 
@@ -314,36 +314,33 @@ impl RawTls {
     }
 }
 
-/// Each entry is a token; `seawall token` creates one and prints its entry.
+/// `seawall token` prints an entry.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct RawToken {
-    /// Its name in logs and messages, up to 100 bytes.
+    /// Shown in logs; up to 100 bytes.
     name: Written<String>,
-    /// Its SHA-256, as `seawall token` prints it. Default: none; required without `token-file`.
+    /// The token's SHA-256. Default: none; required without `token-file`.
     hash: Option<Written<String>>,
-    /// A file with the token itself, reloaded when it changes. Default: none; required without `hash`.
+    /// A file with the token, reloaded when it changes. Default: none; required without `hash`.
     token_file: Option<Written<PathBuf>>,
-    /// The databases that it is for: names or patterns. `*` matches anything up to the next `/`, `**` anything at all,
-    /// `?` one character.
+    /// Names or patterns: `*` matches up to the next `/`, `**` anything, `?` one character.
     #[schemars(with = "Vec<Written<String>>", length(min = 1))]
     databases: Spanned<Vec<Spanned<String>>>,
-    /// What it allows: `write`, `restore`, `admin`.
+    /// `write`, `restore`, `admin`.
     #[schemars(with = "Vec<Written<Action>>", length(min = 1))]
     actions: Spanned<Vec<Spanned<String>>>,
-    /// When it expires, such as `2027-01-01T00:00:00Z`. Default: never.
+    /// A time, such as `2027-01-01T00:00:00Z`. Default: never.
     expires: Option<Written<Time>>,
-    /// The only certificate that it works with, identified by the URI in its subject alternative names, such as
-    /// `seawall://CLUSTER/agent/NAME`. Default: any.
+    /// The URI of the only certificate that it works with, such as `seawall://CLUSTER/agent/NAME`. Default: any.
     certificate: Option<Written<CertificateName>>,
 }
 
-/// The credentials that commands use for nodes: the file for their `--client-config`.
+/// The file for `--client-config`.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct RawClientFile {
-    /// The cluster's nodes, as `HOST:PORT`, for commands without `--cluster`. One that answers is enough. Default:
-    /// none.
+    /// The nodes, as `HOST:PORT`. Default: none.
     #[serde(default)]
     cluster: Vec<Written<Address>>,
     /// PEM files with your certificate, its private key, the CA certificates to trust and, optionally, their revocation
@@ -356,7 +353,7 @@ pub(super) struct RawClientFile {
     /// A file with the token. Default: none.
     #[serde(default, deserialize_with = "present")]
     token_file: Option<Written<PathBuf>>,
-    /// `true`: connect to other machines in plain text, without verifying that they are nodes; only without `tls`.
+    /// `true`: connect in plain text, without verifying the nodes; only without `tls`.
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = false))]
     insecure: Option<Written<bool>>,
