@@ -79,7 +79,10 @@ pub(super) async fn refuse_left_behind(
         let Some((followed, inode)) = followed_as(path).await else { return CopyStatus::Current };
         match (is_current().await, node.replica().database(name)) {
             (true, Some(view)) => status_in(view, followed, inode, path),
-            _ => time::timeout_at(deadline, followed.status(destinations, name)).await.unwrap_or(CopyStatus::Unknown),
+            _ => {
+                let status = time::timeout_at(deadline, followed.status(destinations, name, &label_of(path))).await;
+                status.unwrap_or(CopyStatus::Unknown)
+            }
         }
     };
     let statuses = stream::iter(databases).map(async |database| (status(database).await, database));

@@ -10,6 +10,7 @@ use seawall_agent::DatabaseConfig;
 use seawall_host::task::spawn_owned;
 use seawall_host::{local, time};
 use seawall_proto::FILE_NOTE;
+use seawall_proto::database_name::DatabaseName;
 use seawall_proto::v1::FileNote;
 
 use super::conclusion;
@@ -22,7 +23,7 @@ use super::side_by_side;
 use crate::application::directory::TemporaryDirectory;
 use crate::fault_family::FaultFamily;
 use crate::random::Stream;
-use crate::stage::{Host, Stage};
+use crate::stage::{Host, SimNode, Stage};
 use crate::world;
 
 /// The share of runs in which two clusters follow the last one at the same time, instead of a single one.
@@ -31,6 +32,8 @@ const SIDE_BY_SIDE: f64 = 0.3;
 const MOVED: f64 = 0.5;
 /// How much earlier than the others the agent of an old copy starts: enough for an election and a claim.
 const HEAD_START: Duration = Duration::from_secs(5);
+/// How long agents stay away after a claim: longer than the cluster keeps a database for them.
+const INTERRUPTION: Duration = Duration::from_secs(20);
 
 /// If the run includes it, loses the cluster and plays some that follow it. The directory holds the databases.
 pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
@@ -44,17 +47,21 @@ pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
     let mut from_last_loss = None;
     for follower in 1..=followers {
         let mut old_copy = from_last_loss.take();
+        let (is_before, is_duplicated) =
+            world::current().draw(Stream::Faults, |random| (random.chance(0.4), random.chance(0.5)));
         if old_copy.is_none()
-            && let Some((host, copy)) = leave_a_copy_behind(&stage)
+            && let Some((host, copy)) = leave_a_copy_behind(&stage, is_duplicated && !is_before)
         {
-            if world::current().draw(Stream::Faults, |random| random.chance(0.5)) {
+            if is_before {
                 first.fault_counts.note("moved-before-a-loss", || format!("`{}`", copy.name));
                 host.start_agent(false);
                 finale::takes_a_fresh_write(&stage).await;
                 old_copy = Some(copy);
             } else {
                 // Only the cluster after the next one can know.
-                first.fault_counts.note("moved-during-a-loss", || format!("`{}`", copy.name));
+                first
+                    .fault_counts
+                    .note("moved-during-a-loss", || format!("`{}`, by `cp -a`: {is_duplicated}", copy.name));
                 from_last_loss = Some(copy);
             }
         }
@@ -74,8 +81,9 @@ pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
 }
 
 /// Sometimes moves a database: another host keeps the file that the cluster has followed so far, and the application
-/// goes on with a new one. Returns the application's host, whose agent is stopped, and the old file.
-fn leave_a_copy_behind(stage: &Stage) -> Option<(&Host, DatabaseConfig)> {
+/// goes on with a new one, which `keeps_number` if `cp -a` made it. Returns the application's host, whose agent is
+/// stopped, and the old file.
+fn leave_a_copy_behind(stage: &Stage, keeps_number: bool) -> Option<(&Host, DatabaseConfig)> {
     let world = world::current();
     let has_honest = (0..stage.cluster.buckets().len()).any(|index| !stage.is_liar(index));
     let host = world.draw(Stream::Faults, |random| random.chance(MOVED).then(|| random.pick(&stage.hosts)))??;
@@ -87,7 +95,8 @@ fn leave_a_copy_behind(stage: &Stage) -> Option<(&Host, DatabaseConfig)> {
     stage.foreign_host.kill_agent();
     let moved = host.application.copy_elsewhere(source).map_err(io::Error::other).and_then(|path| {
         local::set_attribute(&path, FILE_NOTE, &note)?;
-        local::set_attribute(source.path(), FILE_NOTE, &without_number).map(|()| path)
+        local::set_attribute(source.path(), FILE_NOTE, if keeps_number { &note } else { &without_number })
+            .map(|()| path)
     });
     let path = moved.map_err(|error| world.violate("the simulator can copy a database", error.to_string())).ok()?;
     Some((host, DatabaseConfig { path, name: source.name().clone(), take_over: false, new_lineage: false }))
@@ -129,12 +138,32 @@ async fn live(stage: Arc<Stage>, legacy: &Legacy, old_copy: Option<DatabaseConfi
         stage.cluster.launch(index);
     }
     if let Some(copy) = old_copy {
+        let name = copy.name.clone();
         stage.ship_elsewhere(copy);
         time::sleep(HEAD_START).await;
+        if world.draw(Stream::Faults, |random| random.chance(0.5)) {
+            interrupt_first_claim(&stage, &name).await;
+        }
     }
     stage.hosts.iter().for_each(|host| host.start_agent(false));
     time::sleep(life).await;
     conclusion::holds(stage.clone(), watching, watch, retention).await;
     legacy.is_left_alone(&stage, &seen).await;
     drop(supervisor);
+}
+
+/// Starts the agents, kills them as soon as the database `name` is claimed, and leaves the cluster to the old copy.
+async fn interrupt_first_claim(stage: &Stage, name: &DatabaseName) {
+    stage.hosts.iter().for_each(|host| host.start_agent(false));
+    let is_claimed =
+        || stage.cluster.nodes().iter().filter_map(SimNode::node).any(|node| node.replica().database(name).is_some());
+    let claimed = async {
+        while !is_claimed() {
+            time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let _ = time::timeout(HEAD_START, claimed).await;
+    stage.fault_counts.note("first-claim-interrupted", || format!("`{name}`"));
+    stage.hosts.iter().for_each(|host| host.kill_agent());
+    time::sleep(INTERRUPTION).await;
 }

@@ -49,12 +49,12 @@ impl FollowedCopy {
         Some(Self { copy: note.copy, lineage: Lineage(state.lineage) })
     }
 
-    /// Asks `destinations` about it. This takes six seconds at most.
-    pub async fn status(self, destinations: &[NamedDestination], database: &DatabaseName) -> CopyStatus {
+    /// Asks `destinations` about it, for the agent with this `label`. This takes six seconds at most.
+    pub async fn status(self, destinations: &[NamedDestination], database: &DatabaseName, label: &str) -> CopyStatus {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         let ask = async |NamedDestination { destination, .. }: &NamedDestination| {
             let handovers = time::timeout_at(deadline, self.handovers(&**destination, database));
-            let continued = time::timeout_at(deadline, self.continued_by(destination, database));
+            let continued = time::timeout_at(deadline, self.continued_by(destination, database, label));
             let (handovers, continued) = join(handovers, continued).await;
             Some((Arc::clone(destination), handovers.ok()??, continued.ok().flatten()))
         };
@@ -85,7 +85,15 @@ impl FollowedCopy {
 
     /// The label of the agent that began the newest lineage there with another copy, if that continues this one's, and
     /// is what a restore would choose.
-    async fn continued_by(self, destination: &Arc<dyn Destination>, database: &DatabaseName) -> Option<String> {
+    ///
+    /// That copy has the same number if it was made with `cp -a` while there was no cluster. Then only the label tells it
+    /// from this very file, whose note a rollback or a power cut may have taken back.
+    async fn continued_by(
+        self,
+        destination: &Arc<dyn Destination>,
+        database: &DatabaseName,
+        label: &str,
+    ) -> Option<String> {
         // Nodes cannot read the origins there.
         if destination.encryption().is_some() || mutant("later-lineages-ignored") {
             return None;
@@ -93,14 +101,20 @@ impl FollowedCopy {
         let source = DestinationSource::new(Arc::clone(destination), database.clone());
         let listing = source.list(SearchScope::Narrow).await.ok()?;
         let newest = listing.newest(When::Newest).filter(|newest| *newest != self.lineage)?;
-        let origin = listing.origins.get(&newest).filter(|origin| ![0, self.copy].contains(&origin.copy))?;
+        let origin = listing.origins.get(&newest).filter(|origin| origin.copy != 0)?;
+        let is_here = origin.agent_label == shown_label(label) || mutant("duplicate-followed-after-loss");
+        let is_other = origin.copy != self.copy || !is_here;
         let is_later = listing.line_of(newest).contains(&self.lineage);
-        (is_later && competing_lineages(&source, &listing, When::Newest).await.is_empty())
+        (is_other && is_later && competing_lineages(&source, &listing, When::Newest).await.is_empty())
             .then(|| origin.agent_label.clone())
     }
 }
 
-/// People see the label in their terminals.
 fn superseded(label: &str) -> CopyStatus {
-    CopyStatus::Superseded(shorten(label, MAX_LABEL_BYTES).replace(char::is_control, " "))
+    CopyStatus::Superseded(shown_label(label))
+}
+
+/// An agent's label as the cluster keeps it: short, and safe to show in a terminal.
+pub(crate) fn shown_label(label: &str) -> String {
+    shorten(label, MAX_LABEL_BYTES).replace(char::is_control, " ")
 }

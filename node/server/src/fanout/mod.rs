@@ -38,6 +38,7 @@ mod upload_limits;
 mod uploader;
 mod uploader_context;
 
+pub(crate) use copy_status::shown_label;
 pub use copy_status::{CopyStatus, FollowedCopy};
 pub use destinations::Destinations;
 pub use image_source::{ImageSource, Merged, PageHashes};

@@ -34,7 +34,7 @@ use seawall_proto::position::Lineage;
 use seawall_proto::v1::{self, claim_response, get_head_response};
 use seawall_proto::{MAX_MESSAGE_BYTES, v1::ingest_server::IngestServer};
 use seawall_replica::consensus::{ProposeError, Replica};
-use seawall_replica::state::{Applied, MAX_LABEL_BYTES, shorten};
+use seawall_replica::state::Applied;
 use seawall_replica::store::image::ImageStore;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -45,7 +45,7 @@ use self::receipt::{invalid, not_leader};
 pub use self::streams::Streams;
 use self::too_large::TooLarge;
 use crate::failures::Failures;
-use crate::fanout::FanoutHandle;
+use crate::fanout::{FanoutHandle, shown_label};
 use crate::security::Caller;
 use crate::service::admission::Admission;
 use crate::service::quota::Quotas;
@@ -156,11 +156,11 @@ impl Shared {
         let known = view.as_ref().and_then(|view| view.file);
         let displaced_copy = view.as_ref().map_or(0, |view| displaced_by(view, &request));
         let is_same_file = is_same_file(known, request.file);
+        if let Some(agent_label) = successor.filter(|_| view.as_ref().is_none_or(|view| view.head.txid == 0)) {
+            return Ok(Outcome::OtherCopy(claim_response::OtherCopy { agent_label, head: None, found: None }));
+        }
         match view {
             None => {
-                if let Some(agent_label) = successor {
-                    return Ok(Outcome::OtherCopy(claim_response::OtherCopy { agent_label, head: None, found: None }));
-                }
                 let admitted = self.quotas.admit_new(&database);
                 admitted.map_err(|error| Status::resource_exhausted(error.to_string()))?;
             }
@@ -170,8 +170,7 @@ impl Shared {
             Some(_) => {}
         }
         let file = request.file.map(|file| numbered(known, file));
-        // People see it in their terminals.
-        let label = shorten(&request.agent_label, MAX_LABEL_BYTES).replace(char::is_control, " ");
+        let label = shown_label(&request.agent_label);
         let claim = v1::ClaimCommand {
             database: request.database,
             agent_id: request.agent_id,

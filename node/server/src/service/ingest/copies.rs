@@ -23,8 +23,8 @@ const MAX_RECORDS: usize = 100_000;
 /// Whether the cluster may follow the claimed copy. It may if this is the copy that it has followed so far, whatever
 /// happened to it. Another copy must have the newest state, or must have been restored from it (`is_noted`).
 ///
-/// Some programs copy a file with its number. That does not count while the agent of the original `is_shipping`, nor if
-/// the copy was made before this lineage began.
+/// Some programs copy a file with its number. That does not count if the agent of the original `is_shipping`, or was while
+/// the copy waited, nor if the copy was made before this lineage began.
 fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool, is_shipping: bool) -> bool {
     view.head.txid == 0
         || claim.new_lineage
@@ -42,7 +42,8 @@ fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool, is_
                     // name.
                     let is_machine = known.machine != 0 && known.machine == claimed.machine;
                     let is_of_earlier = followed_copy(claim).is_some_and(|copy| copy.lineage.0 != view.head.lineage);
-                    let is_duplicate = (is_shipping || is_of_earlier) && is_elsewhere(known, claimed);
+                    let has_waited = claim.is_superseded && !is_same_file(view.file, claim.file);
+                    let is_duplicate = (is_shipping || is_of_earlier || has_waited) && is_elsewhere(known, claimed);
                     let has_number = known.copy == claimed.copy && !is_duplicate;
                     has_number || lacks_new_number(known, claimed) || is_place && is_machine
                 } else {
@@ -152,18 +153,23 @@ impl Shared {
         may_follow(view, claim, is_noted, is_shipping)
     }
 
-    /// If this cluster does not know the database, and the one before it followed another copy than the claimed one: the
+    /// If this cluster has no state of the database, and the one before it followed another copy than the claimed one: the
     /// label of that copy's agent, or an empty text. Being the first to ask must not make an old copy the newest state.
     pub(super) async fn successor_before_loss(
         &self,
         database: &DatabaseName,
         claim: &v1::ClaimRequest,
     ) -> Option<String> {
-        if claim.new_lineage || mutant("old-copy-followed") || self.replica.database(database).is_some() {
+        // The right agent may have claimed the database, and been interrupted during its first transaction.
+        let is_undecided = self.replica.database(database).is_none_or(|view| {
+            let is_rival = followed_copy(claim).is_some() && !is_same_file(view.file, claim.file);
+            view.head.txid == 0 && is_rival && !mutant("empty-lineage-open-to-old-copies")
+        });
+        if claim.new_lineage || mutant("old-copy-followed") || !is_undecided {
             return None;
         }
         if let Some(copy) = followed_copy(claim).filter(|_| !mutant("handovers-ignored")) {
-            match copy.status(&self.fanout.destinations().list(), database).await {
+            match copy.status(&self.fanout.destinations().list(), database, &claim.agent_label).await {
                 CopyStatus::Superseded(label) => return Some(label),
                 // After a loss, this concerns all databases.
                 CopyStatus::Unknown if self.unanswered.lock().fail(false, Instant::now()) => tracing::warn!(
@@ -256,6 +262,14 @@ mod tests {
         let noted = Some(v1::State { lineage: 4, txid: 3, ..v1::State::default() });
         let restored_in_place = v1::ClaimRequest { noted, ..claim("two:/app.db", file(4, 7)) };
         assert!(super::may_follow(&view(7), &restored_in_place, false, false));
+    }
+
+    #[test]
+    fn a_duplicate_that_had_to_wait_does_not_slip_in_while_the_agent_of_the_original_restarts() {
+        let waited = |file| v1::ClaimRequest { is_superseded: true, ..claim("two:/app.db", file) };
+        assert!(!may_follow(&view(7), &waited(file(4, 7)), false, false));
+        let same_disk = file(1, 7).map(|file| v1::FileId { machine: 2, ..file });
+        assert!(may_follow(&view(7), &waited(same_disk), false, false));
     }
 
     #[test]
