@@ -40,6 +40,11 @@ pub const MUTANTS: &[Mutant] = &[
         "No acknowledged write is lost (a node votes twice in a term)",
     ),
     mutant(
+        "zeros-left-after-the-seal",
+        "A piece of the log file keeps the zeros that were written ahead of its batches.",
+        "A node ends itself only when its disk fails",
+    ),
+    mutant(
         "new-piece-name-not-synced",
         "A new piece of the log file is used before its name in the directory is durable.",
         "No acknowledged write is lost",
@@ -187,6 +192,16 @@ pub const MUTANTS: &[Mutant] = &[
     mutant(
         "later-lineages-ignored",
         "After the loss of a cluster, the next one follows a copy whose lineage was continued with another copy.",
+        "An old copy from another host does not become the newest state",
+    ),
+    mutant(
+        "duplicate-followed-after-loss",
+        "After the loss of a cluster, the next one takes a file that was left behind for its duplicate, which went on.",
+        "An old copy from another host does not become the newest state",
+    ),
+    mutant(
+        "empty-lineage-open-to-old-copies",
+        "After the loss of a cluster, the next one follows any copy between the first claim and the first transaction.",
         "An old copy from another host does not become the newest state",
     ),
     mutant(

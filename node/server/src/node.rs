@@ -108,7 +108,7 @@ impl NodeSizes {
     pub fn small() -> Self {
         let usual = Self::default();
         Self {
-            log: LogOptions { piece_bytes: 8 << 20, cache_bytes: 2 << 20 },
+            log: LogOptions { piece_bytes: 8 << 20, cache_bytes: 2 << 20, ..LogOptions::default() },
             snapshot_bytes: 16 << 20,
             images: ImageOptions {
                 checkpoint_bytes: 4 << 20,

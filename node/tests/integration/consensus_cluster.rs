@@ -612,7 +612,7 @@ fn the_position_log_survives_orderly_stops_crashes_and_damage() {
 }
 
 /// Keeps no payload in memory, and splits the log into many pieces.
-const FROM_DISK: LogOptions = LogOptions { piece_bytes: 32 << 10, cache_bytes: 0 };
+const FROM_DISK: LogOptions = LogOptions { piece_bytes: 32 << 10, cache_bytes: 0, zeros_ahead: 8 << 10 };
 
 #[test]
 fn a_leader_fetches_damaged_payloads_from_other_nodes_once() {

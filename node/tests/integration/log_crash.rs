@@ -132,7 +132,7 @@ async fn open(dir: &Path, options: LogOptions, at: usize) -> Result<Answers, Str
     Ok(found)
 }
 
-const LARGE: LogOptions = LogOptions { piece_bytes: 1 << 20, cache_bytes: 0 };
+const LARGE: LogOptions = LogOptions { piece_bytes: 1 << 20, cache_bytes: 0, zeros_ahead: 0 };
 
 /// A log file whose newest piece contains a history, with or without older pieces.
 async fn prepare(with_older_pieces: bool) -> (tempfile::TempDir, History) {
@@ -140,7 +140,8 @@ async fn prepare(with_older_pieces: bool) -> (tempfile::TempDir, History) {
     let dir = tempfile::tempdir().unwrap();
     let mut from = 0;
     if with_older_pieces {
-        let log = LogFile::open(dir.path(), LogOptions { piece_bytes: 1500, cache_bytes: 0 }).await.unwrap();
+        let log =
+            LogFile::open(dir.path(), LogOptions { piece_bytes: 1500, cache_bytes: 0, zeros_ahead: 0 }).await.unwrap();
         while fs::read_dir(dir.path()).unwrap().count() < 4 {
             append(&log, vec![entry_of(1, from)]).await;
             log.save_vote(Bytes::from(format!("vote {from}"))).await.unwrap();
@@ -231,6 +232,28 @@ async fn every_changed_byte_is_refused_or_cut_off_with_the_last_batch() {
 }
 
 #[tokio::test]
+async fn small_batches_overwrite_zeros_that_neither_a_crash_nor_a_close_leaves_in_the_way() {
+    seawall_host::real::install();
+    let options = LogOptions { piece_bytes: 24 << 10, cache_bytes: 0, zeros_ahead: 16 << 10 };
+    let dir = tempfile::tempdir().unwrap();
+    let log = LogFile::open(dir.path(), options).await.unwrap();
+    let mut lengths = Vec::new();
+    for index in 0..200 {
+        append(&log, vec![entry_of(1, index)]).await;
+        let contents = fs::read(newest(dir.path())).unwrap();
+        lengths.push(contents.len());
+        if index % 7 == 0 {
+            let crashed = copy_with(dir.path(), &contents);
+            assert_eq!(open(crashed.path(), options, 0).await.unwrap(), answers(&log).await.unwrap());
+        }
+    }
+    lengths.dedup();
+    assert!(lengths.len() < 20 && fs::read_dir(dir.path()).unwrap().count() > 1, "{lengths:?}");
+    log.close().await.unwrap();
+    assert!(LogFile::open(dir.path(), options).await.unwrap().state().was_clean);
+}
+
+#[tokio::test]
 async fn zeros_in_place_of_written_blocks_are_refused_or_cut_off_with_the_last_batch() {
     let (dir, history) = prepare(false).await;
     let whole = fs::read(newest(dir.path())).unwrap();
@@ -284,7 +307,7 @@ async fn after_a_clean_close_every_changed_byte_before_the_closing_mark_is_refus
 #[tokio::test]
 async fn every_changed_byte_of_a_sealed_piece_is_refused_or_does_no_harm() {
     seawall_host::real::install();
-    let options = LogOptions { piece_bytes: 500, cache_bytes: 0 };
+    let options = LogOptions { piece_bytes: 500, cache_bytes: 0, zeros_ahead: 0 };
     let dir = tempfile::tempdir().unwrap();
     let log = LogFile::open(dir.path(), options).await.unwrap();
     append(&log, vec![entry_of(1, 0), entry_of(1, 1)]).await;

@@ -8,7 +8,7 @@ use seawall_host::time;
 use seawall_node::store::log::{LogEntry, LogFile, LogId, LogOptions, ReadLogError};
 use tokio::sync::oneshot;
 
-const SMALL: LogOptions = LogOptions { piece_bytes: 4096, cache_bytes: 512 };
+const SMALL: LogOptions = LogOptions { piece_bytes: 4096, cache_bytes: 512, zeros_ahead: 0 };
 
 fn entry_of(term: u64, index: u64) -> LogEntry {
     let meta = Bytes::from(format!("meta of {term} {index}"));

@@ -224,6 +224,7 @@ pub(super) fn sizes(random: &mut Random, small: bool, snapshots_often: bool) -> 
     let log = LogOptions {
         piece_bytes: if small { piece_bytes } else { 1 << 20 },
         cache_bytes: if small { 16 << 10 } else { 4 << 20 },
+        zeros_ahead: if random.chance(0.5) { random.range(1 << 10..32 << 10) } else { 0 },
     };
     // With the smallest sizes, there is a snapshot every second, whatever is in progress.
     let snapshot_bytes = if random.chance(0.5) { 256..4 << 10 } else { 4 << 10..128 << 10 };

@@ -21,7 +21,7 @@ use crate::store::position_log::PositionLog;
 use crate::store::sled_kv::SledKv;
 
 /// Pieces of a few entries, and no payload in memory.
-const SMALL: LogOptions = LogOptions { piece_bytes: 600, cache_bytes: 0 };
+const SMALL: LogOptions = LogOptions { piece_bytes: 600, cache_bytes: 0, zeros_ahead: 1024 };
 
 fn store(dir: &Path, log: LogFile) -> LogStore {
     LogStore::new(log.clone(), Payloads::new(dir, log, None))

@@ -9,6 +9,9 @@ use super::record::{
     BATCH_HEADER, BatchHeader, BatchRecords, Kind, MAGIC, PAYLOAD_DAMAGED, PayloadLocation, decode_records,
 };
 
+/// How many bytes are searched at a time.
+const WINDOW: usize = 1 << 20;
+
 /// A batch that was read.
 pub(super) struct Batch {
     pub(super) header: BatchHeader,
@@ -91,7 +94,6 @@ pub(super) async fn find_batch(
     from: u64,
     len: u64,
 ) -> io::Result<Option<u64>> {
-    const WINDOW: usize = 1 << 20;
     let mut at = from;
     while at < len {
         let bytes = file.read_at(at, WINDOW + BATCH_HEADER).await?;
@@ -107,4 +109,14 @@ pub(super) async fn find_batch(
         at += WINDOW as u64;
     }
     Ok(None)
+}
+
+/// Whether a piece of `len` bytes has only zeros from `from` on.
+pub(super) async fn is_blank(file: &File, from: u64, len: u64) -> io::Result<bool> {
+    for at in (from..len).step_by(WINDOW) {
+        if file.read_at(at, WINDOW).await?.iter().any(|byte| *byte != 0) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }

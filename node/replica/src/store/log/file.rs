@@ -47,7 +47,7 @@ impl LogFile {
         let (was_clean, was_created) = (recovered.was_clean, recovered.was_created);
         let (memory, piece) = Memory::new(recovered, options);
         let shared = Arc::new(Shared::new(dir.to_owned(), memory));
-        let writer = Writer::new(Arc::clone(&shared), piece, options.piece_bytes).run();
+        let writer = Writer::new(Arc::clone(&shared), piece, options).run();
         let writer = task::spawn_owned(AssertUnwindSafe(writer).catch_unwind().map(|outcome| {
             if outcome.is_err() {
                 process::halt("the writer of the log file panicked");

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use seawall_host::disk::{self, File, OpenMode};
 use seawall_host::probe::mutant;
 use seawall_host::random;
@@ -72,8 +72,10 @@ pub(super) struct OpenPiece {
     pub(super) number: u64,
     pub(super) salt: u64,
     pub(super) file: File,
-    /// Its length. All of it is synced.
+    /// Where its last batch ends. All of it is synced.
     pub(super) bytes: u64,
+    /// The length of the file, which may end in zeros.
+    pub(super) len: u64,
     pub(super) index: PieceIndex,
 }
 
@@ -93,7 +95,7 @@ impl OpenPiece {
         if !mutant("new-piece-name-not-synced") {
             disk::sync_directory(dir).await?;
         }
-        Ok(Self { number, salt, file, bytes, index: PieceIndex::default() })
+        Ok(Self { number, salt, file, bytes, len: bytes, index: PieceIndex::default() })
     }
 
     /// Writes the index and the marks at the end. Nothing may follow. `range` is the first and last log index of the
@@ -110,9 +112,17 @@ impl OpenPiece {
         let offsets = [index_at.to_le_bytes(), marks_at.to_le_bytes()].concat();
         batch.push(&Record::new(Kind::Seal, None, offsets.into()));
         let bytes = self.bytes + batch.len();
-        self.file.write_and_sync(self.bytes, batch.finish()).await?;
+        self.write_last(batch.finish(), bytes).await?;
         let stored_first = range.map_or(0, |(first, _)| first);
         Ok(SealedPiece { salt: self.salt, bytes, stored_first, rows_offset: rows.offset, range })
+    }
+
+    /// Writes and syncs a batch that ends at `end`, and makes that the end of the file.
+    pub(super) async fn write_last(&self, batch: Vec<Bytes>, end: u64) -> io::Result<()> {
+        if self.len > end && !mutant("zeros-left-after-the-seal") {
+            self.file.set_len(end).await?;
+        }
+        self.file.write_and_sync(self.bytes, batch).await
     }
 }
 

@@ -15,6 +15,8 @@
 //!                                   4 CRC32C of salt, offset of the record, the above, meta
 //! ```
 //!
+//! The newest piece may end in [zeros](super::LogOptions::zeros_ahead), unless it was closed.
+//!
 //! A batch is only started once everything before it is synced. So a valid batch header proves that everything below
 //! its offset had reached the disk: damage there is rot, not a torn write.
 

@@ -8,7 +8,7 @@ use seawall_host::disk::{self, File, OpenMode};
 use seawall_host::probe::{mutant, sometimes};
 use seawall_host::random;
 
-use super::batches::{find_batch, read_batch};
+use super::batches::{find_batch, is_blank, read_batch};
 use super::entry::LogId;
 use super::error::OpenLogError;
 use super::index::{PieceIndex, Row};
@@ -161,6 +161,9 @@ impl Replay {
                     if at == 0 && !self.may_begin(number, len) {
                         return Err(damaged(file, at, what));
                     }
+                    if is_blank(file, at, len).await? {
+                        break;
+                    }
                     sometimes("torn tail of the log cut off");
                     tracing::warn!(
                         piece = %file.path().display(), offset = at, bytes = len - at, what,
@@ -200,7 +203,7 @@ impl Replay {
                 let stored_first = range.map_or(0, |(first, _)| first);
                 NewestPiece::Sealed(SealedPiece { salt, bytes: at, stored_first, rows_offset, range })
             }
-            None => NewestPiece::Open(OpenPiece { number, salt, file: file.clone(), bytes: at, index }),
+            None => NewestPiece::Open(OpenPiece { number, salt, file: file.clone(), bytes: at, len: at, index }),
         })
     }
 
@@ -359,7 +362,7 @@ impl Replay {
         batch.push(&Record::new(Kind::Opened, None, Bytes::new()));
         let bytes = open.bytes + batch.len();
         open.file.write_and_sync(open.bytes, batch.finish()).await?;
-        open.bytes = bytes;
+        (open.bytes, open.len) = (bytes, bytes);
         if marks.committed.map(|id| id.index) > marks.last.map(|id| id.index) {
             marks.committed = marks.last;
         }

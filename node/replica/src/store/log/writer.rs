@@ -13,16 +13,19 @@ use super::disk_full_retry::{DiskFullRetry, is_full};
 use super::index::{PieceIndex, Row};
 use super::marks::Marks;
 use super::memory::{Current, Done, Effect, Op, Written};
+use super::options::LogOptions;
 use super::piece::{OpenPiece, SealedPiece};
 use super::record::{BatchBuilder, Kind, Record};
 use super::shared::Shared;
 
 /// A batch ends when it has this many bytes. The rest goes into the next one.
 pub(super) const BATCH_BYTES: u64 = 8 << 20;
+/// Zeros are written ahead if they have room for this many batches like the current one.
+const BATCHES_AHEAD: u64 = 4;
 
 pub(super) struct Writer {
     shared: Arc<Shared>,
-    piece_bytes: u64,
+    options: LogOptions,
     /// Its index is not here, but in the shared memory.
     piece: OpenPiece,
     /// The length of the piece when it only had its marks.
@@ -32,9 +35,9 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn new(shared: Arc<Shared>, piece: OpenPiece, piece_bytes: u64) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, piece: OpenPiece, options: LogOptions) -> Self {
         let marks = shared.memory().durable.clone();
-        Self { shared, piece_bytes, piece, begins_at: 0, marks, waiting: VecDeque::new() }
+        Self { shared, options, piece, begins_at: 0, marks, waiting: VecDeque::new() }
     }
 
     /// Writes until the log file is closed. An error ends the program, because it is unknown then what is durable.
@@ -64,7 +67,7 @@ impl Writer {
             (Some(Op::Entry { entry, .. }), Some(expected)) => entry.id.index != expected,
             _ => false,
         };
-        let is_full = self.piece.bytes > self.begins_at && self.piece.bytes + index_bytes >= self.piece_bytes;
+        let is_full = self.piece.bytes > self.begins_at && self.piece.bytes + index_bytes >= self.options.piece_bytes;
         if jumps || is_full {
             self.roll().await?;
             return Ok(true);
@@ -80,13 +83,19 @@ impl Writer {
             metrics::counter!("seawall_log_written_bytes_total").increment(batch.len());
             let has_payload =
                 || effects.iter().any(|it| matches!(it, Effect::Entry { payload, .. } if !payload.is_empty()));
+            let zeros = if closed { 0 } else { self.zeros_after(batch.len()) };
             let written = if mutant("payload-not-synced") && has_payload() {
                 self.piece.file.write_at(self.piece.bytes, batch.finish()).await
             } else {
-                let parts = batch.finish();
+                let mut parts = batch.finish();
+                parts.extend((zeros > 0).then(|| Bytes::from(vec![0; zeros as usize])));
                 let mut wait = DiskFullRetry::new(&self.shared);
                 loop {
-                    let written = self.piece.file.write_and_sync(self.piece.bytes, parts.clone()).await;
+                    let written = if closed {
+                        self.piece.write_last(parts.clone(), bytes).await
+                    } else {
+                        self.piece.file.write_and_sync(self.piece.bytes, parts.clone()).await
+                    };
                     if let Some(written) = wait.after(written).await {
                         break written;
                     }
@@ -95,7 +104,7 @@ impl Writer {
             if !mutant("failed-fsync-ignored") {
                 written?;
             }
-            self.piece.bytes = bytes;
+            (self.piece.bytes, self.piece.len) = (bytes, self.piece.len.max(bytes + zeros));
             let mut memory = self.shared.memory();
             memory.written(Written { effects, marks: self.marks.clone(), bytes });
             let may_delete = !memory.sealed.is_empty();
@@ -109,6 +118,13 @@ impl Writer {
             done(Ok(()));
         }
         Ok(!closed)
+    }
+
+    /// How many zeros to write after the next batch, which has `len` bytes. Large batches would gain less than it costs to
+    /// write everything twice.
+    fn zeros_after(&self, len: u64) -> u64 {
+        let ahead = self.options.zeros_ahead;
+        if self.piece.bytes + len > self.piece.len && len <= ahead / BATCHES_AHEAD { ahead } else { 0 }
     }
 
     /// Takes as much from the queue as fits into one batch.
