@@ -58,6 +58,33 @@ fn a_new_cluster_continues_at_the_same_destinations() {
 }
 
 #[test]
+fn a_cluster_that_is_lost_before_it_uploads_anything_leaves_no_gap_in_the_line_of_descent() {
+    let mut cluster = Cluster::new(1, "");
+    let database = cluster.ship();
+    application::write(&database, SEED, Some(5));
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    let lose = |cluster: &mut Cluster| {
+        cluster.take_agent().kill();
+        cluster.kill_node(0);
+        fs::remove_dir_all(cluster.path("n1")).unwrap();
+    };
+    let start = |cluster: &mut Cluster| {
+        cluster.start_nodes();
+        cluster.start_agent();
+        application::write(&database, SEED, Some(5));
+        cluster.sync_until_done("app", "all", TIMEOUT);
+    };
+    lose(&mut cluster);
+    start(&mut cluster);
+    let lineage = cluster.sync("app", "all", "10s").unwrap()["lineage"].as_str().unwrap().to_owned();
+    lose(&mut cluster);
+    // One destination got nothing from that cluster.
+    fs::remove_dir_all(cluster.path(&format!("one/app/@{lineage}"))).unwrap();
+    start(&mut cluster);
+    compare(&cluster, &database);
+}
+
+#[test]
 fn the_old_copy_of_a_host_that_comes_back_is_refused_until_somebody_chooses_it() {
     let (mut cluster, first) = Cluster::shipping("");
     application::write(&first, SEED, Some(20));

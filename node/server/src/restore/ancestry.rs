@@ -12,11 +12,12 @@ use super::source::SourceObject;
 /// The origins of lineages, as far as they are known.
 pub type Origins = BTreeMap<Lineage, v1::Origin>;
 
-/// Adds the origins at another destination. One that was behind names an earlier state of a lineage's parent.
+/// Adds the origins at another destination. One that was behind names an earlier state of a lineage's parent, or an
+/// earlier lineage.
 pub(crate) fn add_origins(known: &mut Origins, more: Origins) {
-    let txid = |origin: &v1::Origin| origin.parent.map(|parent| parent.txid);
+    let rank = |origin: &v1::Origin| origin.parent.map(|it| (it.txid > 0 && !origin.skips_lineages, it.txid));
     for (lineage, origin) in more {
-        if known.get(&lineage).is_none_or(|known| txid(known) <= txid(&origin)) {
+        if known.get(&lineage).is_none_or(|known| rank(known) <= rank(&origin)) {
             known.insert(lineage, origin);
         }
     }
@@ -150,6 +151,21 @@ mod tests {
 
     fn fences(numbers: &[(u64, u64)]) -> Fences {
         numbers.iter().map(|(lineage, number)| (Lineage(*lineage), *number)).collect()
+    }
+
+    #[test]
+    fn the_destination_that_knows_most_names_the_parent() {
+        let named = |lineage, txid, skips_lineages| {
+            let parent = Some(v1::State { lineage, txid, ..v1::State::default() });
+            Origins::from([(Lineage(3), v1::Origin { parent, skips_lineages, ..v1::Origin::default() })])
+        };
+        let ascending = [named(2, 0, false), named(1, 90, true), named(2, 4, false), named(2, 5, false)];
+        for pair in ascending.windows(2) {
+            for (mut known, more) in [(pair[0].clone(), pair[1].clone()), (pair[1].clone(), pair[0].clone())] {
+                add_origins(&mut known, more);
+                assert_eq!(known, pair[1]);
+            }
+        }
     }
 
     #[test]
