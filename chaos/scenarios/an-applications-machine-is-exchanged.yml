@@ -1,4 +1,4 @@
-about: The machine of an application is lost, and another one continues with what `seawall restore` returns. Then the old machine comes back with its old copy, which must be refused. A machine that is rolled back to a snapshot or loses power continues by itself.
+about: The machine of an application is lost, and another one continues with what `seawall restore` returns, or with a copy made by `cp -a`. Then the old machine comes back with its old copy, which must be refused. A machine that is rolled back to a snapshot or loses power continues by itself.
 ci: true
 lasts: 50s
 destinations:

@@ -29,7 +29,7 @@ struct Mutant {
     violates: &'static [Property],
 }
 
-const MUTANTS: [Mutant; 10] = [
+const MUTANTS: [Mutant; 12] = [
     Mutant {
         name: "ack-before-fsync",
         scenario: "the-power-fails-between-commits",
@@ -45,6 +45,16 @@ const MUTANTS: [Mutant; 10] = [
     Mutant {
         name: "old-copy-followed",
         scenario: "an-applications-machine-is-exchanged",
+        violates: &[Property::OneHistory],
+    },
+    Mutant {
+        name: "handovers-ignored",
+        scenario: "an-old-machine-is-first-after-a-loss",
+        violates: &[Property::OneHistory],
+    },
+    Mutant {
+        name: "duplicate-followed-after-loss",
+        scenario: "an-old-machine-is-first-after-a-loss",
         violates: &[Property::OneHistory],
     },
     Mutant {

@@ -1,13 +1,16 @@
 //! The permanent loss of nodes with all their data.
 
-use anyhow::ensure;
+use std::time::Instant;
+
+use anyhow::{Context, ensure};
 
 use super::Player;
-use super::machine::shut_off;
+use super::machine::{Move, move_application, offer, shut_off};
 use super::strike::Undo;
 use super::victims::Victim;
 use crate::history::Event;
-use crate::stage::Node;
+use crate::scenario::Target;
+use crate::stage::{Agent, Node, Stage};
 
 impl<'a> Player<'a> {
     /// Destroys the whole cluster. At the end of the fault, another one starts with the same configuration and without
@@ -15,26 +18,71 @@ impl<'a> Player<'a> {
     ///
     /// # Errors
     /// If other faults hold some of the nodes, or the harness fails.
-    pub(super) fn lose_cluster(&mut self, fault: u32, victims: &[Victim<'a>]) -> anyhow::Result<Vec<Undo<'a>>> {
-        let nodes: Vec<&'a Node> = victims
-            .iter()
-            .filter_map(|victim| match *victim {
-                Victim::Node(node) => Some(node),
-                _ => None,
-            })
-            .collect();
+    pub(super) fn lose_cluster(&mut self, fault: u32, nodes: &[Victim<'a>]) -> anyhow::Result<Vec<Undo<'a>>> {
         let stage = self.stage;
-        ensure!(nodes.len() == stage.members().count(), "a cluster is lost as a whole");
-        shut_off(fault, victims);
-        nodes.iter().try_for_each(|node| node.lose_data())?;
-        Ok(vec![Box::new(move || {
-            // Running agents do not ship to another cluster until the operator restarts them.
-            let agents = || stage.agents().iter().map(|agent| &agent.service);
-            agents().for_each(|agent| agent.kill(fault));
-            // The new cluster is responsible for everything promised from here on.
-            stage.recorder().record(Event::MajorityLost);
-            nodes.iter().try_for_each(|node| node.service.release(fault))?;
-            Ok(agents().try_for_each(|agent| agent.release(fault))?)
-        })])
+        destroy(stage, fault, nodes)?;
+        Ok(vec![Box::new(move || start_anew(stage, fault, None))])
     }
+
+    /// Moves an application, waits until the destinations know, and destroys the whole cluster. At the end of the fault,
+    /// the agent of the old machine is the first to reach the next one. A move `during_a_loss` begins with another loss.
+    ///
+    /// # Errors
+    /// If other faults hold some of the nodes or all applications, or the harness fails.
+    pub(super) fn move_and_lose_cluster(
+        &mut self,
+        fault: u32,
+        nodes: &[Victim<'a>],
+        during_a_loss: bool,
+    ) -> anyhow::Result<Vec<Undo<'a>>> {
+        let (stage, host) = (self.stage, self.choose(&Target::AnyApplicationHost));
+        // The destinations must know the old machine's copy to tell it from the new one.
+        for syncs in stage.syncs() {
+            syncs.insist("all", stage.scenario().recovery_limit).context("the destinations do not catch up")?;
+        }
+        if during_a_loss {
+            destroy(stage, fault, nodes)?;
+        }
+        let how = if during_a_loss { Move::Copy } else { self.any_move() };
+        let (agent, old) = move_application(stage, fault, &host, how)?;
+        if during_a_loss {
+            start_anew(stage, fault, None)?;
+        }
+        // If no destination has a commit of the new machine, nothing speaks against the old one.
+        let old = has_gone_on(stage, agent).then_some(old);
+        destroy(stage, fault, nodes)?;
+        Ok(vec![Box::new(move || start_anew(stage, fault, old.as_ref()))])
+    }
+}
+
+/// Waits until the destinations have a commit that was made after the agent's start. Returns whether they got one in time.
+fn has_gone_on(stage: &Stage, agent: &Agent) -> bool {
+    let (syncs, limit, began) = (stage.syncs_of(agent), stage.scenario().recovery_limit, Instant::now());
+    let Ok(first) = syncs.insist("quorum", limit) else { return false };
+    while began.elapsed() < limit {
+        if syncs.insist("all", limit).is_ok_and(|promise| promise.position != first.position) {
+            return true;
+        }
+    }
+    false
+}
+
+fn destroy(stage: &Stage, fault: u32, nodes: &[Victim<'_>]) -> anyhow::Result<()> {
+    ensure!(nodes.len() == stage.members().count(), "a cluster is lost as a whole");
+    shut_off(fault, nodes);
+    Ok(stage.members().try_for_each(Node::lose_data)?)
+}
+
+/// Starts a new cluster, and lets the agent of `old_copy` reach it before the others.
+fn start_anew(stage: &Stage, fault: u32, old_copy: Option<&Agent>) -> anyhow::Result<()> {
+    // Running agents do not ship to another cluster until the operator restarts them.
+    let agents = || stage.agents().iter().map(|agent| &agent.service);
+    agents().for_each(|agent| agent.kill(fault));
+    // The new cluster is responsible for everything promised from here on.
+    stage.recorder().record(Event::MajorityLost);
+    stage.members().try_for_each(|node| node.service.release(fault))?;
+    if let Some(old) = old_copy {
+        offer(stage, old, fault)?;
+    }
+    Ok(agents().try_for_each(|agent| agent.release(fault))?)
 }

@@ -1,15 +1,19 @@
-//! Moves an application to another machine, as `docs/operations.md` says, and then brings the old machine back.
+//! Moves an application to another machine, as `docs/disaster.md` says, and then brings the old machine back.
 
 use std::fs;
+use std::path::Path;
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use rand::RngExt;
 
 use super::Player;
 use super::strike::Undo;
 use super::victims::Victim;
 use crate::history::{Event, Wanted};
+use crate::journal::beside;
 use crate::restoration::Restore;
 use crate::stage::{Agent, Stage};
 
@@ -20,32 +24,27 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const SHORT: Duration = Duration::from_secs(1);
 
 /// Agents log this about a copy that the cluster does not follow.
-const NOT_SHIPPED: &str = "It is not shipped";
+const NOT_SHIPPED: &str = "is not shipped";
+
+/// How a database gets to its new machine.
+#[derive(Clone, Copy)]
+pub(super) enum Move {
+    /// `seawall restore`, from the cluster.
+    Restore,
+    /// `cp -a`, which also copies the number by which the cluster knows the file.
+    Copy,
+}
 
 impl<'a> Player<'a> {
-    /// Cuts the power of an application's host for good. Another machine continues in its place, at the same address,
-    /// with what `seawall restore` returns.
+    /// Cuts the power of an application's host for good. Another machine continues in its place, at the same address.
     ///
     /// # Errors
     /// If the harness or the restore fails.
     pub(super) fn exchange_machine(&mut self, fault: u32, victims: &[Victim<'a>]) -> anyhow::Result<Vec<Undo<'a>>> {
-        let agent = victims.iter().find_map(|victim| match *victim {
-            Victim::Agent(agent, _) => Some(agent),
-            _ => None,
-        });
-        let (stage, agent) = (self.stage, agent.context("only the machine of an application can be replaced")?);
-        let (host, database) = (agent.service.host(), agent.database.clone());
-        shut_off(fault, victims);
-        let old = stage.carry_off(agent, fault)?;
-        stage.recorder().record(Event::SourceMayFallBack { database: database.clone() });
-        let (origin, source) = ("any".to_owned(), stage.cluster_source(&database));
-        // Shipping has stopped, so everything promised must be there.
-        let restore = Restore { database, origin, source, wanted: Wanted::default(), at_rest: true, copy: None };
-        ensure!(restore.carry_out_to(stage, &agent.path)?, "{} cannot be restored on another machine", agent.database);
-        stage.network().name_machine(host, format!("{}-{fault}", host.name()))?;
-        victims.iter().filter_map(Victim::service).try_for_each(|service| service.release(fault))?;
+        let stage = self.stage;
+        let (agent, old) = move_application(stage, fault, victims, self.any_move())?;
         // Until this sync succeeds, the cluster follows the old copy.
-        let is_followed = stage.syncs_of(agent).insist(stage.scenario().recovery_limit).is_ok();
+        let is_followed = stage.syncs_of(agent).insist("quorum", stage.scenario().recovery_limit).is_ok();
         let comes_back: Undo<'a> = Box::new(move || {
             if offer(stage, &old, fault)? {
                 // It was fenced, and so must be restarted.
@@ -56,6 +55,55 @@ impl<'a> Player<'a> {
         });
         Ok(is_followed.then_some(comes_back).into_iter().collect())
     }
+
+    /// Either way to move a database.
+    pub(super) fn any_move(&mut self) -> Move {
+        if self.rng.random_bool(0.5) { Move::Restore } else { Move::Copy }
+    }
+}
+
+/// Starts `victims`, which are everything on an application's host, on a new machine. Returns their agent, and the old
+/// machine's, which is off.
+pub(super) fn move_application<'a>(
+    stage: &Stage,
+    fault: u32,
+    victims: &[Victim<'a>],
+    how: Move,
+) -> anyhow::Result<(&'a Agent, Agent)> {
+    let agent = victims.iter().find_map(|victim| match *victim {
+        Victim::Agent(agent, _) => Some(agent),
+        _ => None,
+    });
+    let agent = agent.context("only the machine of an application can be replaced")?;
+    shut_off(fault, victims);
+    let old = stage.carry_off(agent, fault)?;
+    match how {
+        Move::Restore => restore(stage, agent)?,
+        Move::Copy => copy(&old.path, &agent.path)?,
+    }
+    let host = agent.service.host();
+    stage.network().name_machine(host, format!("{}-{fault}", host.name()))?;
+    victims.iter().filter_map(Victim::service).try_for_each(|service| service.release(fault))?;
+    Ok((agent, old))
+}
+
+fn restore(stage: &Stage, agent: &Agent) -> anyhow::Result<()> {
+    let database = agent.database.clone();
+    stage.recorder().record(Event::SourceMayFallBack { database: database.clone() });
+    let (origin, source) = ("any".to_owned(), stage.cluster_source(&database));
+    // Shipping has stopped, so everything promised must be there.
+    let restore = Restore { database, origin, source, wanted: Wanted::default(), at_rest: true, copy: None };
+    ensure!(restore.carry_out_to(stage, &agent.path)?, "{} cannot be restored on another machine", agent.database);
+    Ok(())
+}
+
+/// Copies a database with its WAL and its attributes.
+fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
+    for suffix in ["", "-wal"].into_iter().filter(|suffix| beside(from, suffix).exists()) {
+        let status = Command::new("cp").arg("-a").args([beside(from, suffix), beside(to, suffix)]).status()?;
+        ensure!(status.success(), "cp cannot copy {}{suffix}", from.display());
+    }
+    Ok(())
 }
 
 /// Kills all of them at once.
@@ -66,7 +114,7 @@ pub(super) fn shut_off(fault: u32, victims: &[Victim<'_>]) {
 }
 
 /// Lets an agent try to ship a copy that is not the newest, and records the result. Returns whether it could.
-fn offer(stage: &Stage, old: &Agent, fault: u32) -> anyhow::Result<bool> {
+pub(super) fn offer(stage: &Stage, old: &Agent, fault: u32) -> anyhow::Result<bool> {
     let (syncs, began) = (stage.syncs_of(old), Instant::now());
     old.service.start()?;
     let refusal = loop {

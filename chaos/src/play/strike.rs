@@ -45,20 +45,16 @@ impl<'a> Player<'a> {
         if plan.action.is_of_security() {
             return self.strike_rights(fault, &plan.action, victims);
         }
-        if matches!(plan.action, Action::Rotate | Action::PutBack) {
-            return self.replace_file(fault, &plan.action, victims);
-        }
-        if plan.action == Action::ExchangeMachine {
-            return self.exchange_machine(fault, victims);
-        }
-        if plan.action == Action::DoubleCluster {
-            return self.begin_double(fault, victims);
-        }
-        if plan.action == Action::LoseCluster {
-            return self.lose_cluster(fault, victims);
-        }
-        if plan.action == Action::CutPower {
-            self.cut_power(fault, victims);
+        match plan.action {
+            Action::Rotate | Action::PutBack => return self.replace_file(fault, &plan.action, victims),
+            Action::ExchangeMachine => return self.exchange_machine(fault, victims),
+            Action::DoubleCluster => return self.begin_double(fault, victims),
+            Action::LoseCluster => return self.lose_cluster(fault, victims),
+            Action::MoveAndLoseCluster { during_a_loss } => {
+                return self.move_and_lose_cluster(fault, victims, during_a_loss);
+            }
+            Action::CutPower => self.cut_power(fault, victims),
+            _ => {}
         }
         let mut undo = Vec::new();
         for victim in victims {

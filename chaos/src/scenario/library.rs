@@ -22,6 +22,7 @@ scenarios!(
     "agents-and-applications-are-killed",
     "an-applications-machine-is-exchanged",
     "an-applications-machine-loses-power",
+    "an-old-machine-is-first-after-a-loss",
     "certificates-are-exchanged",
     "certificates-run-out",
     "clocks-are-stepped",
@@ -123,9 +124,10 @@ mod tests {
                     assert!(is_destination || is_agent || is_node, "{name}: {target}");
                 }
                 // Operations that replace directories cannot be combined with faults that remove and restore them.
-                let is_of_directories = matches!(plan.action, Action::Wipe | Action::LoseCluster);
+                let is_loss = matches!(plan.action, Action::LoseCluster | Action::MoveAndLoseCluster { .. });
+                let is_of_directories = is_loss || plan.action == Action::Wipe;
                 assert!(!is_of_directories || scenario.operations.is_empty(), "{name}");
-                assert!(plan.action != Action::LoseCluster || plan.to == Target::EveryNode, "{name}");
+                assert!(!is_loss || plan.to == Target::EveryNode, "{name}");
             }
             for plan in &scenario.operations {
                 assert!(!plan.task.needs_spare() || scenario.spare_nodes > 0, "{name}");

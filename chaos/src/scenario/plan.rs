@@ -45,13 +45,19 @@ pub enum Action {
     /// Stops all applications of a database, and replaces its file by an earlier copy; or rolls an application's host
     /// back to a snapshot, like a virtual machine.
     PutBack,
-    /// Destroys an application's machine. Another one takes its place with what `seawall restore` returns. Then the old
-    /// machine comes back with its old copy.
+    /// Destroys an application's machine. Another one takes its place with what `seawall restore` returns, or with a copy
+    /// made by `cp -a`. Then the old machine comes back with its old copy.
     ExchangeMachine,
     /// Kills a node, and takes its data directory away. At the end, the directory is put back.
     Wipe,
     /// Kills all nodes, and destroys their data for good. At the end, a new cluster starts with the same configuration.
     LoseCluster,
+    /// Moves an application to another machine, and loses the cluster. The old machine is the first to reach the next one.
+    MoveAndLoseCluster {
+        /// Whether it moves while there is no cluster, so that it takes a second loss to forget the move.
+        #[serde(default)]
+        during_a_loss: bool,
+    },
     /// Kills a node and discards what its disk had not synced; or kills everything on an application's host, and
     /// discards the last commits in the WAL that SQLite had not synced.
     CutPower,
@@ -185,7 +191,8 @@ impl Action {
             | Self::PutBack
             | Self::ExchangeMachine
             | Self::Wipe
-            | Self::LoseCluster => Part::Process,
+            | Self::LoseCluster
+            | Self::MoveAndLoseCluster { .. } => Part::Process,
             Self::CutPower | Self::StallSyncs { .. } | Self::FailSyncs => Part::Syncs,
             Self::Fill => Part::FreeSpace,
             Self::Isolate | Self::Mute | Self::Deafen | Self::Degrade { .. } => Part::Links,
@@ -204,7 +211,7 @@ impl Action {
 
     /// Whether it requires separate networks and names for the hosts.
     pub fn needs_namespaces(&self) -> bool {
-        self.is_of_network() || *self == Self::ExchangeMachine
+        self.is_of_network() || matches!(self, Self::ExchangeMachine | Self::MoveAndLoseCluster { .. })
     }
 
     /// Whether it requires a cluster with certificates and tokens.
@@ -223,6 +230,8 @@ impl Action {
             Self::ExchangeMachine => "replace the machine of",
             Self::Wipe => "wipe",
             Self::LoseCluster => "destroy",
+            Self::MoveAndLoseCluster { during_a_loss: false } => "move an application, and then destroy",
+            Self::MoveAndLoseCluster { during_a_loss: true } => "move an application between two losses of",
             Self::CutPower => "cut the power of",
             Self::StallSyncs { by } => return format!("delay by {by:?} the syncs of"),
             Self::FailSyncs => "fail the syncs of",

@@ -180,7 +180,7 @@ impl Stage {
     fn get_going(&self) -> anyhow::Result<()> {
         for sync in self.syncs() {
             let directory = self.directory.display();
-            sync.insist(START_TIMEOUT)
+            sync.insist("quorum", START_TIMEOUT)
                 .with_context(|| format!("{} is not being shipped (logs in {directory})", sync.database))?;
         }
         self.applications.iter().try_for_each(Service::start).context("cannot start an application")

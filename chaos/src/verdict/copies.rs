@@ -5,7 +5,7 @@ use super::facts::{Double, Facts, OldCopy};
 use super::outcome::{Property, Violation};
 
 /// Part of the refusal of an old copy.
-const ABOUT: &str = "the newest state of";
+const ABOUT: &str = "make it the newest state";
 
 /// Part of the error of a restore that must name a lineage. It lists both.
 const SIDE_BY_SIDE: &str = "last commit";

@@ -165,7 +165,8 @@ impl Story {
                 self.salt += 1;
                 self.resume_all();
                 self.step(Step::Claim);
-                let (agent, refusal) = ("agent-0".to_owned(), Some("the newest state of `app` is txid 9".to_owned()));
+                let (agent, refusal) =
+                    ("agent-0".to_owned(), Some("replace it, or make it the newest state".to_owned()));
                 self.now(Event::OldCopyOffered { agent, database: DATABASE.to_owned(), refusal });
             }
             Step::Claim => {

@@ -28,14 +28,14 @@ pub struct Syncs {
 const ATTEMPT: Duration = Duration::from_secs(5);
 
 impl Syncs {
-    /// Repeats the request until a majority of the nodes has everything that is committed, or `limit` has passed.
+    /// Repeats the request until it gets this receipt for everything that is committed, or `limit` has passed.
     ///
     /// # Errors
     /// The last error.
-    pub fn insist(&self, limit: Duration) -> Result<Promise, ToolError> {
+    pub fn insist(&self, receipt: &str, limit: Duration) -> Result<Promise, ToolError> {
         let began = Instant::now();
         loop {
-            match self.once("quorum", ATTEMPT) {
+            match self.once(receipt, ATTEMPT) {
                 Err(_) if began.elapsed() < limit => {}
                 outcome => return outcome,
             }
