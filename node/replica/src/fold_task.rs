@@ -29,11 +29,13 @@ const SEGMENTS_AT_ONCE: usize = 64;
 const PARTS_AT_ONCE: usize = 8;
 /// How often images in use are checked.
 const TICK: Duration = Duration::from_millis(500);
-/// Changes that follow each other faster than this are handled together.
-const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+/// Changes that follow each other faster than this are handled together. Claims and merged uploads wait for
+/// the image, so it must not lag much.
+const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 /// A page vector that was not used for this long is removed from memory.
 const IDLE: Duration = Duration::from_secs(300);
-/// How many images are made durable or closed early in one go, while all images together use too much.
+/// How many images are made durable or closed early in one go, while all images together use too much memory, or too
+/// many files.
 const EARLY_AT_ONCE: usize = 64;
 /// How long a worker that made no progress rests.
 const REST: Duration = Duration::from_millis(10);
@@ -65,7 +67,7 @@ impl FoldTask {
             workers: FuturesUnordered::new(),
             lacks_space: false,
             has_plenty_of_space: false,
-            has_too_much: false,
+            open: DueQueue::default(),
         };
         let (say_pinned, pinned) = oneshot::channel();
         Self { pinned, _task: task::spawn_owned(following.run(say_pinned)) }
@@ -90,8 +92,8 @@ struct Following {
     lacks_space: bool,
     /// Whether the log may keep what is only needed for a while.
     has_plenty_of_space: bool,
-    /// Whether all images together use too much.
-    has_too_much: bool,
+    /// The images with open files, by when they were last used.
+    open: DueQueue<DatabaseName>,
 }
 
 /// A database with an image on this node.
@@ -99,6 +101,8 @@ struct Followed {
     image: Image,
     /// The pin, and the txid from which it keeps the log; `None` if the image lacks nothing, or is quarantined.
     pin: Option<(Txid, LogPin)>,
+    /// When its database last changed, or the image was read.
+    used: Instant,
     is_busy: bool,
     backoff: Backoff,
     retry_at: Option<Instant>,
@@ -111,16 +115,21 @@ impl Following {
             let looked = Instant::now();
             let mut names: BTreeSet<DatabaseName> = self.changes.take().into_iter().collect();
             names.extend(self.images.take_used());
+            for name in &names {
+                if let Some(followed) = self.databases.get_mut(name) {
+                    followed.used = looked;
+                }
+            }
             names.extend(self.due_queue.take_due(looked));
             let space = self.replica.space().own.value;
             (self.lacks_space, self.has_plenty_of_space) = (!space.has_space(), space.has_plenty());
-            self.has_too_much = self.images.has_too_much();
-            if self.has_too_much {
+            if self.images.has_too_much_pending() {
                 names.extend(self.due_queue.soonest(EARLY_AT_ONCE));
             }
             for name in names {
-                self.maintain_one(&name).await;
+                self.maintain_one(&name, IDLE).await;
             }
+            self.close_unused(usize::MAX).await;
             self.changes.done();
             if let Some(say_pinned) = say_pinned.take() {
                 let _ = say_pinned.send(());
@@ -149,12 +158,21 @@ impl Following {
                 Either::Right((None, rest)) => return rest.await,
             };
             self.finished(&database, outcome);
-            self.maintain_one(&database).await;
+            self.maintain_one(&database, IDLE).await;
+            self.close_unused(EARLY_AT_ONCE).await;
         }
     }
 
-    async fn maintain_one(&mut self, name: &DatabaseName) {
-        let due = match self.maintain(name).await {
+    /// If too many images are open, closes `at_most` of those that were unused for longest.
+    async fn close_unused(&mut self, at_most: usize) {
+        let unused: Vec<_> = self.open.soonest(self.images.excess_open().min(at_most)).collect();
+        for name in unused {
+            self.maintain_one(&name, Duration::ZERO).await;
+        }
+    }
+
+    async fn maintain_one(&mut self, name: &DatabaseName, idle: Duration) {
+        let due = match self.maintain(name, idle).await {
             Ok(due) => due,
             Err(error) => {
                 tracing::warn!(database = %name, %error, "image maintenance failed");
@@ -162,17 +180,20 @@ impl Following {
             }
         };
         self.due_queue.set(name, due);
+        let open = self.databases.get(name).filter(|followed| followed.image.has_open_files());
+        self.open.set(name, open.map(|followed| followed.used));
     }
 
-    /// Starts work on an image if it needs some. Returns when the image is due again, even if nothing changes.
-    async fn maintain(&mut self, name: &DatabaseName) -> Result<Option<Instant>, ImageError> {
+    /// Starts work on an image if it needs some, or closes it if it was not used for `idle`. Returns when the image is due
+    /// again, even if nothing changes.
+    async fn maintain(&mut self, name: &DatabaseName, idle: Duration) -> Result<Option<Instant>, ImageError> {
         self.remove_images(name).await?;
         let Some(view) = self.replica.database(name) else { return Ok(None) };
         let (lineage, head) = (Lineage(view.head.lineage), Txid(view.head.txid));
         if self.databases.get(name).is_none_or(|followed| followed.image.lineage() != lineage && !followed.is_busy) {
             let image = self.images.get_or_create(name, lineage).await;
             let backoff = Backoff::new(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
-            let followed = Followed { image, pin: None, is_busy: false, backoff, retry_at: None };
+            let followed = Followed { image, pin: None, used: Instant::now(), is_busy: false, backoff, retry_at: None };
             self.databases.insert(name.clone(), followed);
         }
         let Some(followed) = self.databases.get_mut(name) else { return Ok(None) };
@@ -180,7 +201,6 @@ impl Following {
         followed.image.tidy(self.lacks_space).await?;
         let pending = followed.image.pending();
         let interval = self.images.options().interval(pending, self.has_plenty_of_space);
-        let idle = if self.has_too_much { Duration::ZERO } else { IDLE };
         let now = Instant::now();
         if followed.is_busy {
             // Check its readers while the worker is busy.
@@ -190,7 +210,8 @@ impl Following {
             return Ok(Some(retry_at.min(now + TICK)));
         }
         let status = followed.image.status();
-        let is_due = pending.since.is_some_and(|since| since.elapsed() >= interval || self.has_too_much);
+        let is_urgent = idle.is_zero() || self.images.has_too_much_pending();
+        let is_due = pending.since.is_some_and(|since| since.elapsed() >= interval || is_urgent);
         if status.position.txid < head || status.quarantined.is_some() || is_due {
             followed.is_busy = true;
             let work =

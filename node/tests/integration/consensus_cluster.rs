@@ -57,6 +57,7 @@ struct Running {
 
 struct Node {
     options: ConsensusOptions,
+    image_options: ImageOptions,
     /// Whether it answers nobody who asks for its state. It still gets entries.
     is_silent: bool,
     running: Option<Running>,
@@ -66,7 +67,7 @@ impl Node {
     fn start(&mut self) {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let address = self.options.nodes.iter().find(|node| node.id == self.options.id).unwrap().address.clone();
-        let (options, is_silent) = (self.options.clone(), self.is_silent);
+        let (options, image_options, is_silent) = (self.options.clone(), self.image_options.clone(), self.is_silent);
         let running = runtime.block_on(async move {
             let start = Instant::now();
             let started = loop {
@@ -78,7 +79,7 @@ impl Node {
                     started => break started.unwrap(),
                 }
             };
-            let images = ImageStore::open(options.data_dir.join("images"), ImageOptions::default()).await.unwrap();
+            let images = ImageStore::open(options.data_dir.join("images"), image_options).await.unwrap();
             started.consensus.exchange_blobs(
                 ImageBlobs::open(&options.data_dir, images.clone(), started.consensus.space(), ImageBlobs::PIECE_BYTES)
                     .await
@@ -166,6 +167,8 @@ impl Node {
 }
 
 struct Cluster {
+    /// The database that it claims and appends to.
+    database: DatabaseName,
     nodes: Vec<Node>,
     _directory: tempfile::TempDir,
     epoch: u64,
@@ -216,10 +219,11 @@ impl Cluster {
             let data_dir = directory.path().join(format!("n{id}"));
             let mut options = ConsensusOptions::new("test".to_owned(), id, data_dir, listed.clone());
             change(&mut options);
-            Node { options, is_silent: false, running: None }
+            Node { options, image_options: ImageOptions::default(), is_silent: false, running: None }
         });
         let nodes = nodes.collect();
-        let mut cluster = Self { nodes, _directory: directory, epoch: 0, txid: 0, acknowledged: BTreeMap::new() };
+        let mut cluster =
+            Self { database: name(), nodes, _directory: directory, epoch: 0, txid: 0, acknowledged: BTreeMap::new() };
         for node in &mut cluster.nodes {
             node.start();
         }
@@ -245,7 +249,7 @@ impl Cluster {
 
     fn claim(&mut self) {
         let claim = v1::ClaimCommand {
-            database: "app".to_owned(),
+            database: self.database.to_string(),
             agent_id: 1,
             agent_label: "test".to_owned(),
             ..v1::ClaimCommand::default()
@@ -272,7 +276,7 @@ impl Cluster {
             ..v1::SegmentPart::default()
         };
         Command::Append(v1::AppendCommand {
-            database: "app".to_owned(),
+            database: self.database.to_string(),
             lineage: 1,
             epoch: self.epoch,
             part: Some(part),
@@ -362,6 +366,35 @@ fn images_follow_where_many_databases_are_known_and_others_change_without_pause(
     cluster.assert_everyone_has_all_of_it();
     assert!(!changing.is_finished());
     changing.abort();
+}
+
+#[test]
+fn with_too_many_images_open_a_node_closes_those_that_were_unused_for_longest() {
+    let mut cluster = Cluster::start(|_| {});
+    cluster.leader();
+    let node = &mut cluster.nodes[0];
+    node.stop();
+    node.image_options.open_images = 2;
+    node.image_options.checkpoint_interval = Duration::from_millis(20);
+    node.start();
+    let (images, directory) = (node.running.as_ref().unwrap().images.clone(), node.options.data_dir.join("images"));
+    let is_open = |database: &str| {
+        let files = std::fs::read_dir("/proc/self/fd").unwrap().filter_map(|fd| fd.ok()?.path().read_link().ok());
+        files.into_iter().any(|file| file.starts_with(directory.join(database)))
+    };
+    let names = ["first", "second", "third"];
+    for (written, expected) in
+        [(0, "first"), (1, "first second"), (2, "second third"), (1, "second third"), (0, "first second")]
+    {
+        cluster.database = names[written].parse().unwrap();
+        cluster.claim();
+        cluster.append();
+        wait_for("a durable image", || {
+            images.get(&cluster.database, Lineage(1)).filter(|image| image.status().durable == Txid(cluster.txid))
+        });
+        let open = || names.into_iter().filter(|name| is_open(name)).collect::<Vec<_>>().join(" ");
+        wait_for(&format!("only {expected} to be open"), || (open() == expected).then_some(()));
+    }
 }
 
 #[test]

@@ -233,6 +233,7 @@ pub(super) fn sizes(random: &mut Random, small: bool, snapshots_often: bool) -> 
         checkpoint_interval: Duration::from_millis(random.range(200..5_000)),
         fold_bytes: if small { 4 << 10 } else { 1 << 20 },
         concurrent_folds: random.range(1..4) as usize,
+        open_images: if small { random.range(1..4) as usize } else { 100 },
         ..ImageOptions::default()
     };
     let window_segments = random.range(1..20) as usize;

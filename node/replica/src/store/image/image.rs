@@ -185,6 +185,11 @@ impl Image {
         self.shared.view.lock().pending
     }
 
+    /// Whether its files are open.
+    pub(crate) fn has_open_files(&self) -> bool {
+        self.shared.view.lock().has_open_files
+    }
+
     /// When the image needs maintenance even if there is nothing new to fold. What is folded has to be durable after
     /// `checkpoint_interval`, memory is released after `idle`, and while there are readers the image is looked after
     /// every `tick`.

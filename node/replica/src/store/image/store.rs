@@ -190,10 +190,14 @@ impl ImageStore {
         self.shared.common.take_used()
     }
 
-    /// Whether there are more folded data that is not durable, or more open images, than there should be.
-    pub(crate) fn has_too_much(&self) -> bool {
-        let (pending_bytes, open) = self.shared.common.taken();
-        pending_bytes > self.shared.options.checkpoint_bytes || open > self.shared.options.open_images
+    /// Whether too much is folded, but not durable.
+    pub(crate) fn has_too_much_pending(&self) -> bool {
+        self.shared.common.taken().0 > self.shared.options.checkpoint_bytes
+    }
+
+    /// How many images should close their files.
+    pub(crate) fn excess_open(&self) -> usize {
+        self.shared.common.taken().1.saturating_sub(self.shared.options.open_images)
     }
 
     /// The lineages for which a database has images.
