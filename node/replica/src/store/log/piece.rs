@@ -74,7 +74,7 @@ pub(super) struct OpenPiece {
     pub(super) file: File,
     /// Where its last batch ends. All of it is synced.
     pub(super) bytes: u64,
-    /// The length of the file, which may end in zeros.
+    /// The file has at most this length: it may end in zeros.
     pub(super) len: u64,
     pub(super) index: PieceIndex,
 }

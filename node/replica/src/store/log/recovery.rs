@@ -162,6 +162,7 @@ impl Replay {
                         return Err(damaged(file, at, what));
                     }
                     if is_blank(file, at, len).await? {
+                        // These zeros were written ahead.
                         break;
                     }
                     sometimes("torn tail of the log cut off");

@@ -20,7 +20,7 @@ use super::shared::Shared;
 
 /// A batch ends when it has this many bytes. The rest goes into the next one.
 pub(super) const BATCH_BYTES: u64 = 8 << 20;
-/// Zeros are written ahead if they have room for this many batches like the current one.
+/// Zeros follow a batch only if they have room for this many of its size.
 const BATCHES_AHEAD: u64 = 4;
 
 pub(super) struct Writer {
@@ -28,7 +28,7 @@ pub(super) struct Writer {
     options: LogOptions,
     /// Its index is not here, but in the shared memory.
     piece: OpenPiece,
-    /// The length of the piece when it only had its marks.
+    /// Where the batch with its marks ends.
     begins_at: u64,
     marks: Marks,
     waiting: VecDeque<Op>,
@@ -88,6 +88,7 @@ impl Writer {
                 self.piece.file.write_at(self.piece.bytes, batch.finish()).await
             } else {
                 let mut parts = batch.finish();
+                let without_zeros = parts.len();
                 parts.extend((zeros > 0).then(|| Bytes::from(vec![0; zeros as usize])));
                 let mut wait = DiskFullRetry::new(&self.shared);
                 loop {
@@ -99,6 +100,8 @@ impl Writer {
                     if let Some(written) = wait.after(written).await {
                         break written;
                     }
+                    // The batch alone may fit, and it may be the one that lets pieces be deleted.
+                    parts.truncate(without_zeros);
                 }
             };
             if !mutant("failed-fsync-ignored") {
