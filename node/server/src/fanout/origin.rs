@@ -121,19 +121,19 @@ pub(super) async fn record_origin(
     let others: Vec<ObjectName> = others.into_iter().map(|(name, _)| name).collect();
     let parent = parent(view.origin.parent, begins_with, &others).filter(|_| !mutant("parent-not-named"));
     // The cluster before this one may have been lost before it uploaded anything.
-    let ancestor = match parent {
-        Some(parent) if parent.txid == 0 => {
-            newest_of_same_file(destination, database, (&names, &others), &view.origin).await
+    let ancestor = match parent.filter(|parent| parent.txid == 0) {
+        Some(parent) => {
+            let earlier = others.iter().map(|name| name.lineage).max().filter(|newest| newest.0 < parent.lineage);
+            of_same_file(destination, database, earlier, &names, &view.origin).await.map_or(0, |lineage| lineage.0)
         }
-        _ => None,
+        None => 0,
     };
-    let (parent, skips_lineages) = (ancestor.or(parent), ancestor.is_some());
     if is_new && parent.is_none() {
         warn_of_namesake(destination, database, &others, &view.origin).await;
     }
     let name = format!("{database}/{}", origin_name(lineage));
     let fence = fence_status.as_ref().map_or(0, FenceStatus::own);
-    let origin = v1::Origin { parent, skips_lineages, fence, cluster_uuid: log.cluster_uuid(), ..view.origin };
+    let origin = v1::Origin { parent, ancestor, fence, cluster_uuid: log.cluster_uuid(), ..view.origin };
     // If it exists already, an earlier leader created it.
     destination.create(&name, vec![Bytes::from(origin.encode_to_vec())]).await?;
     Ok(Introduction { fence_status, is_useless, hashed_bytes, copy })
@@ -164,8 +164,14 @@ async fn warn_of_namesake(
 /// The state of another lineage that this one continues: the one `noted` in the database's file, perhaps without its
 /// txid, or else the newest one at the destination that equals the state that this lineage began with.
 fn parent(noted: Option<v1::State>, begins_with: Option<Checksum>, others: &[ObjectName]) -> Option<v1::State> {
+    let state = |name: &ObjectName| v1::State {
+        lineage: name.lineage.0,
+        txid: name.last.0,
+        checksum: name.checksum_after.0,
+        fenced: false,
+    };
     let newest = |is_meant: &dyn Fn(&&ObjectName) -> bool| {
-        others.iter().filter(is_meant).max_by_key(|name| (name.lineage, name.last)).map(state_after)
+        others.iter().filter(is_meant).max_by_key(|name| (name.lineage, name.last)).map(state)
     };
     match noted {
         Some(noted) if noted.txid == 0 => newest(&|name| name.lineage.0 == noted.lineage).or(Some(noted)),
@@ -174,24 +180,20 @@ fn parent(noted: Option<v1::State>, begins_with: Option<Checksum>, others: &[Obj
     }
 }
 
-/// The newest state of `others`, if its lineage followed the very file that `began` this one, from beginning to end.
-/// `names` are those of all the database's objects there.
-async fn newest_of_same_file(
+/// `lineage`, if it followed the very file that `began` this one, from beginning to end. `names` are those of all the
+/// database's objects there.
+async fn of_same_file(
     destination: &dyn Destination,
     database: &DatabaseName,
-    (names, others): (&[(String, u64)], &[ObjectName]),
+    lineage: Option<Lineage>,
+    names: &[(String, u64)],
     began: &v1::Origin,
-) -> Option<v1::State> {
-    let newest = others.iter().max_by_key(|name| (name.lineage, name.last))?;
-    let origin = origin_of(destination, database, newest.lineage).await?;
-    let handovers = Handover::prefix(newest.lineage);
+) -> Option<Lineage> {
+    let origin = origin_of(destination, database, lineage?).await?;
+    let handovers = Handover::prefix(lineage?);
     let has_moved = names.iter().any(|(name, _)| name.starts_with(&handovers));
     let is_same = began.copy != 0 && (origin.copy, &origin.agent_label) == (began.copy, &began.agent_label);
-    (is_same && !has_moved).then(|| state_after(newest))
-}
-
-fn state_after(name: &ObjectName) -> v1::State {
-    v1::State { lineage: name.lineage.0, txid: name.last.0, checksum: name.checksum_after.0, fenced: false }
+    lineage.filter(|_| is_same && !has_moved)
 }
 
 /// The newest of the cluster's `own` objects there, given with their sizes, if it leads to a state that the cluster

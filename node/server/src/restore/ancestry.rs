@@ -13,9 +13,9 @@ use super::source::SourceObject;
 pub type Origins = BTreeMap<Lineage, v1::Origin>;
 
 /// Adds the origins at another destination. One that was behind names an earlier state of a lineage's parent, or an
-/// earlier lineage.
+/// earlier ancestor.
 pub(crate) fn add_origins(known: &mut Origins, more: Origins) {
-    let rank = |origin: &v1::Origin| origin.parent.map(|it| (it.txid > 0 && !origin.skips_lineages, it.txid));
+    let rank = |origin: &v1::Origin| origin.parent.map(|parent| (parent.txid, origin.ancestor));
     for (lineage, origin) in more {
         if known.get(&lineage).is_none_or(|known| rank(known) <= rank(&origin)) {
             known.insert(lineage, origin);
@@ -38,7 +38,8 @@ impl Ancestry<'_> {
     /// The lineages that have objects, each after the one that it continues and after those with lower fences, and otherwise in the
     /// order in which they began.
     pub(super) fn in_order(&self) -> Vec<Lineage> {
-        let mut left: BTreeSet<Lineage> = self.objects.iter().map(|object| object.name.lineage).collect();
+        let all: BTreeSet<Lineage> = self.objects.iter().map(|object| object.name.lineage).collect();
+        let mut left = all.clone();
         // The fences of these at each destination, the lowest first. That is usually the one of the oldest lineage.
         let fences_of = |at: &Fences| left.iter().filter_map(|it| Some((*at.get(it)?, *it))).collect();
         let mut fences: Vec<BTreeSet<(u64, Lineage)>> = self.fences.iter().map(fences_of).collect();
@@ -50,7 +51,7 @@ impl Ancestry<'_> {
                 numbers.all(|(own, (lowest, _))| own == lowest)
             };
             let is_free = |lineage: &&Lineage| {
-                parent(**lineage, self.origins).is_none_or(|parent| !left.contains(&parent))
+                parent(**lineage, self.origins, &all).is_none_or(|parent| !left.contains(&parent))
                     && (has_lowest(**lineage) || !left.iter().any(|other| self.has_lower_fence(*other, **lineage)))
             };
             // Ignore origins that form a circle.
@@ -98,12 +99,12 @@ impl Ancestry<'_> {
 
 /// `newest`, and before it the lineages in `order` that it continues.
 pub(super) fn line_of(newest: Lineage, order: &[Lineage], origins: &Origins) -> Vec<Lineage> {
-    let mut line = vec![newest];
+    let (mut line, all) = (vec![newest], order.iter().copied().collect());
     for lineage in order.iter().rev() {
         let Some(first) = line.last() else { break };
         // Clusters that numbered their lineages had one after the other, and did not record origins.
         let was_counted = first.began_ms() == 0 && lineage < first;
-        if parent(*first, origins) == Some(*lineage) || was_counted {
+        if parent(*first, origins, &all) == Some(*lineage) || was_counted {
             line.push(*lineage);
         }
     }
@@ -111,9 +112,11 @@ pub(super) fn line_of(newest: Lineage, order: &[Lineage], origins: &Origins) -> 
     line
 }
 
-fn parent(lineage: Lineage, origins: &Origins) -> Option<Lineage> {
-    let parent = origins.get(&lineage)?.parent.as_ref().filter(|_| !mutant("origins-ignored"))?;
-    Some(Lineage(parent.lineage))
+/// The lineage that `lineage` continues, or the one before that if it is not among `all` that have objects.
+fn parent(lineage: Lineage, origins: &Origins, all: &BTreeSet<Lineage>) -> Option<Lineage> {
+    let origin = origins.get(&lineage).filter(|_| !mutant("origins-ignored"))?;
+    let parent = Lineage(origin.parent?.lineage);
+    Some(if origin.ancestor == 0 || all.contains(&parent) { parent } else { Lineage(origin.ancestor) })
 }
 
 #[cfg(test)]
@@ -154,18 +157,13 @@ mod tests {
     }
 
     #[test]
-    fn the_destination_that_knows_most_names_the_parent() {
-        let named = |lineage, txid, skips_lineages| {
-            let parent = Some(v1::State { lineage, txid, ..v1::State::default() });
-            Origins::from([(Lineage(3), v1::Origin { parent, skips_lineages, ..v1::Origin::default() })])
-        };
-        let ascending = [named(2, 0, false), named(1, 90, true), named(2, 4, false), named(2, 5, false)];
-        for pair in ascending.windows(2) {
-            for (mut known, more) in [(pair[0].clone(), pair[1].clone()), (pair[1].clone(), pair[0].clone())] {
-                add_origins(&mut known, more);
-                assert_eq!(known, pair[1]);
-            }
-        }
+    fn an_ancestor_stands_in_for_a_parent_only_where_that_is_missing() {
+        let mut skipping = origins(&[(3, 2)]);
+        skipping.entry(Lineage(3)).and_modify(|origin| origin.ancestor = 1);
+        add_origins(&mut skipping, origins(&[(3, 2), (2, 1)]));
+        let (gap, whole) = ([1, 3].map(Lineage), [1, 2, 3].map(Lineage));
+        assert_eq!(line_of(Lineage(3), &gap, &skipping), gap);
+        assert_eq!(line_of(Lineage(3), &whole, &skipping), whole);
     }
 
     #[test]
