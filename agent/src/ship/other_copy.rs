@@ -47,7 +47,7 @@ pub(super) fn describe(database: &DatabaseName, other: &OtherCopy) -> String {
     let Some(newest) = &other.head else {
         let label = if other.agent_label.is_empty() { String::new() } else { format!(", {}", other.agent_label) };
         return format!(
-            "this cluster does not know `{database}`, and the last time it was shipped, it was from another \
+            "this cluster has no state of `{database}`, and the last time it was shipped, it was from another \
              file{label}. This one is not shipped. Either start the agent of the other one, or replace this file with \
              the newest state (`seawall restore --force`), or make it the newest state: start this agent once with \
              `--new-lineage {database}`"

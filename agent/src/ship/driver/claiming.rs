@@ -66,7 +66,7 @@ impl Driver {
                 }
                 Ok(Outcome::Held(held)) => {
                     // An agent with the same label is the previous one here, which has died.
-                    if held.agent_label != self.config.label {
+                    if held.agent_label != self.config.label && !held.is_provisional {
                         self.note_superseded((file, noted));
                     }
                     self.shared.end_turn();

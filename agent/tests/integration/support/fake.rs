@@ -261,7 +261,11 @@ impl Ingest for Node {
         let outcome = if self.leads() {
             let mut state = self.state.lock();
             if state.stream_of.is_some_and(|agent| agent != request.agent_id) && !request.take_over {
-                Outcome::Held(Held { agent_label: "another agent".to_owned(), epoch: state.epoch })
+                Outcome::Held(Held {
+                    agent_label: "another agent".to_owned(),
+                    epoch: state.epoch,
+                    is_provisional: false,
+                })
             } else {
                 state.epoch += 1;
                 state.agent_id = request.agent_id;

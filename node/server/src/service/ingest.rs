@@ -148,7 +148,13 @@ impl Shared {
         };
         if let Some(holder) = claim::held_by(&situation) {
             sometimes("claim refused because another agent ships");
-            return Ok(Outcome::Held(Held { agent_label: holder.label.clone(), epoch: holder.epoch.0 }));
+            let has_shipped = self.replica.database(&database).is_some_and(|view| view.head.txid > 0);
+            let is_provisional = situation.present.is_none() || !has_shipped;
+            return Ok(Outcome::Held(Held {
+                agent_label: holder.label.clone(),
+                epoch: holder.epoch.0,
+                is_provisional,
+            }));
         }
         let is_shipping = situation.present.as_ref().is_some_and(|holder| holder.agent_id != request.agent_id);
         let ousted = claim::held_by(&Situation { take_over: false, ..situation }).cloned();

@@ -23,8 +23,8 @@ const MAX_RECORDS: usize = 100_000;
 /// Whether the cluster may follow the claimed copy. It may if this is the copy that it has followed so far, whatever
 /// happened to it. Another copy must have the newest state, or must have been restored from it (`is_noted`).
 ///
-/// Some programs copy a file with its number. That does not count if the agent of the original `is_shipping`, or was while
-/// the copy waited, nor if the copy was made before this lineage began.
+/// Some programs copy a file with its number. Such a duplicate does not count as the original if the original's agent
+/// `is_shipping`, if the duplicate has had to wait for that agent, or if it was made before this lineage began.
 fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool, is_shipping: bool) -> bool {
     view.head.txid == 0
         || claim.new_lineage
@@ -42,7 +42,7 @@ fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool, is_
                     // name.
                     let is_machine = known.machine != 0 && known.machine == claimed.machine;
                     let is_of_earlier = followed_copy(claim).is_some_and(|copy| copy.lineage.0 != view.head.lineage);
-                    let has_waited = claim.is_superseded && !is_same_file(view.file, claim.file);
+                    let has_waited = claim.is_superseded && known.inode != claimed.inode;
                     let is_duplicate = (is_shipping || is_of_earlier || has_waited) && is_elsewhere(known, claimed);
                     let has_number = known.copy == claimed.copy && !is_duplicate;
                     has_number || lacks_new_number(known, claimed) || is_place && is_machine
@@ -268,7 +268,7 @@ mod tests {
     fn a_duplicate_that_had_to_wait_does_not_slip_in_while_the_agent_of_the_original_restarts() {
         let waited = |file| v1::ClaimRequest { is_superseded: true, ..claim("two:/app.db", file) };
         assert!(!may_follow(&view(7), &waited(file(4, 7)), false, false));
-        let same_disk = file(1, 7).map(|file| v1::FileId { machine: 2, ..file });
+        let same_disk = file(1, 7).map(|file| v1::FileId { machine: 2, file_system: 2, ..file });
         assert!(may_follow(&view(7), &waited(same_disk), false, false));
     }
 
