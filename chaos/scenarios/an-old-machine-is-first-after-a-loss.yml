@@ -1,6 +1,6 @@
-about: An application moves to another machine, and all nodes are lost for good. The old machine is the first to reach the new cluster, which must learn from the destinations that its copy is old. The second time, the application moves by `cp -a` while there is no cluster.
+about: An application moves to another machine, and all nodes are lost for good. The old machine is the first to reach the new cluster, which must learn from the destinations that its copy is old.
 ci: true
-lasts: 35s
+lasts: 16s
 destinations:
   - { kind: directory, options: { upload-interval: 1s } }
 applications:
@@ -8,4 +8,3 @@ applications:
   - { language: shell, database: orders, rate: 5 }
 faults:
   - { do: { move-and-lose-cluster: {} }, to: every-node, after: 4s }
-  - { do: { move-and-lose-cluster: { during-a-loss: true } }, to: every-node, after: 18s }

@@ -54,7 +54,7 @@ const MUTANTS: [Mutant; 12] = [
     },
     Mutant {
         name: "duplicate-followed-after-loss",
-        scenario: "an-old-machine-is-first-after-a-loss",
+        scenario: "an-application-moves-between-two-losses",
         violates: &[Property::OneHistory],
     },
     Mutant {

@@ -49,22 +49,20 @@ impl<'a> Player<'a> {
             start_anew(stage, fault, None)?;
         }
         // If no destination has a commit of the new machine, nothing speaks against the old one.
-        let old = has_gone_on(stage, agent).then_some(old);
+        wait_for_a_new_commit(stage, agent).context("the new machine's commits do not reach the destinations")?;
         destroy(stage, fault, nodes)?;
-        Ok(vec![Box::new(move || start_anew(stage, fault, old.as_ref()))])
+        Ok(vec![Box::new(move || start_anew(stage, fault, Some(&old)))])
     }
 }
 
-/// Waits until the destinations have a commit that was made after the agent's start. Returns whether they got one in time.
-fn has_gone_on(stage: &Stage, agent: &Agent) -> bool {
+/// Waits until the destinations have a commit that was made after the agent's start.
+fn wait_for_a_new_commit(stage: &Stage, agent: &Agent) -> anyhow::Result<()> {
     let (syncs, limit, began) = (stage.syncs_of(agent), stage.scenario().recovery_limit, Instant::now());
-    let Ok(first) = syncs.insist("quorum", limit) else { return false };
-    while began.elapsed() < limit {
-        if syncs.insist("all", limit).is_ok_and(|promise| promise.position != first.position) {
-            return true;
-        }
+    let first = syncs.insist("quorum", limit)?;
+    while syncs.insist("all", limit)?.position == first.position {
+        ensure!(began.elapsed() < limit, "the application commits nothing");
     }
-    false
+    Ok(())
 }
 
 fn destroy(stage: &Stage, fault: u32, nodes: &[Victim<'_>]) -> anyhow::Result<()> {

@@ -20,6 +20,7 @@ scenarios!(
     "a-second-agent-is-refused",
     "a-second-agent-takes-over",
     "agents-and-applications-are-killed",
+    "an-application-moves-between-two-losses",
     "an-applications-machine-is-exchanged",
     "an-applications-machine-loses-power",
     "an-old-machine-is-first-after-a-loss",
