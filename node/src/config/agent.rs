@@ -133,7 +133,7 @@ pub(super) struct RawAgentFile {
     #[schemars(length(min = 1))]
     #[schemars(with = "Vec<RawDatabases>")]
     dbs: Vec<Spanned<RawDatabases>>,
-    /// How far a WAL may grow to keep commits separate while they cannot be shipped. With a unit; at least 16 MiB.
+    /// How far a WAL may grow while commits cannot be shipped; beyond that, they are merged. With a unit; at least 16 MiB.
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = show(AgentSizes::default().wal_bytes)))]
     wal_limit: Option<Written<Size>>,

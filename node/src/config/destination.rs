@@ -199,7 +199,7 @@ pub(super) struct RawGeneral {
     /// How long expired objects stay for running restores; at least 1 min.
     #[schemars(extend("default" = span(Retention::default().grace)))]
     pub(super) retention_grace: Option<Written<Duration>>,
-    /// Which objects Seawall deletes: `expired`, or `never` any.
+    /// `expired` deletes expired objects; `never` deletes nothing.
     #[schemars(extend("default" = "expired"))]
     pub(super) delete: Option<Written<Deletion>>,
     /// Time between verifications; 1 s to a year, `0s` for never.

@@ -24,10 +24,10 @@ pub(super) struct RawDisk {
     /// Space for the data directory, with a unit (`MiB`, `GiB`, `GB` …); at least 64 MiB. Default: the whole file
     /// system.
     budget: Option<Written<Size>>,
-    /// Space that must stay free; 4 MiB to half the budget. Default: 5 % of the budget, but 256 MiB to 4 GiB, and at
-    /// most a quarter.
+    /// Free space below which commits are refused; 4 MiB to half the budget. Default: 5 % of the budget, but 256 MiB to
+    /// 4 GiB, and at most a quarter.
     reserve: Option<Written<Size>>,
-    /// Share of the budget for log that lagging destinations need; 5 % to 90 %.
+    /// Share of the budget that lagging destinations may hold before they are detached; 5 % to 90 %.
     #[schemars(extend("default" = format!("{}%", DiskConfig::default().destination_share)))]
     destination_share: Option<Written<Percent>>,
 }

@@ -232,7 +232,7 @@ pub(super) struct RawRunFile {
     insecure: Option<Written<bool>>,
     /// Where Seawall keeps its data. Default: `./seawall-data`.
     data_dir: Option<Written<PathBuf>>,
-    /// Unix socket for `seawall sync`. Default: `./agent.sock`.
+    /// Unix socket for `seawall sync`; other commands use `node.sock` next to it. Default: `./agent.sock`.
     socket: Option<Written<PathBuf>>,
     /// `HOST:PORT` for the status page and docs/metrics.md, in plain text. Default: not served.
     #[serde(default, deserialize_with = "present")]
@@ -244,7 +244,7 @@ pub(super) struct RawRunFile {
     /// How much disk space Seawall's data may use.
     #[serde(default)]
     disk: RawDisk,
-    /// How far a WAL may grow to keep commits separate while they cannot be shipped. With a unit; at least 16 MiB.
+    /// How far a WAL may grow while commits cannot be shipped; beyond that, they are merged. With a unit; at least 16 MiB.
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = show(AgentSizes::default().wal_bytes)))]
     wal_limit: Option<Written<Size>>,
