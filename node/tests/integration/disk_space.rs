@@ -13,6 +13,7 @@ use seawall_host::net::{Channel, ChannelOptions};
 use seawall_proto::v1;
 use seawall_proto::v1::append_request::Message;
 use seawall_proto::v1::ingest_client::IngestClient;
+use testkit::random::Random;
 
 use crate::support::{Cluster, alone, wait_for};
 
@@ -27,7 +28,7 @@ const NODES: usize = 3;
 struct Noise {
     db: Connection,
     path: PathBuf,
-    state: u64,
+    random: Random,
     next: i64,
 }
 
@@ -37,15 +38,13 @@ impl Noise {
         db.busy_timeout(Duration::from_secs(10)).unwrap();
         db.pragma_update(None, "journal_mode", "wal").unwrap();
         db.execute_batch("CREATE TABLE noise (id INTEGER PRIMARY KEY, data BLOB NOT NULL)").unwrap();
-        Self { db, path, state: 42, next: 0 }
+        Self { db, path, random: Random::new(42), next: 0 }
     }
 
     fn row(&mut self) -> Vec<u8> {
-        let next = |_| {
-            self.state = self.state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (self.state >> 32) as u8
-        };
-        (0..ROW).map(next).collect()
+        let mut row = vec![0; ROW];
+        self.random.fill(&mut row);
+        row
     }
 
     /// Commits this many mebibytes at once.

@@ -9,6 +9,7 @@
 mod agents_watched;
 mod alerts;
 mod bad_input;
+mod base_lineage;
 mod cli_commands;
 mod cluster_hydration;
 mod cluster_operations;

@@ -82,35 +82,6 @@ fn the_application_does_not_start_empty_because_its_database_got_another_name() 
 }
 
 #[test]
-fn a_history_that_the_new_one_builds_on_is_missed_long_before_the_next_verification() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = |name: &str| directory.path().join(name);
-    // It is verified within the first minute, and then listed every three seconds.
-    let yaml = "databases: [ { path: app.db, name: app } ]\n\
-                destinations: [ { name: backups, url: \"file://backups\", verify-interval: 5m } ]\n";
-    std::fs::write(path("seawall.yml"), yaml).unwrap();
-    application::create(&path("app.db"));
-    let fill = "CREATE TABLE filler (bytes BLOB); INSERT INTO filler VALUES (randomblob(5000000))";
-    rusqlite::Connection::open(path("app.db")).unwrap().execute_batch(fill).unwrap();
-    stdout(&seawall_in(directory.path(), &["run", "--", "true"]));
-    let lineages = || std::fs::read_dir(path("backups/app")).unwrap().map(|entry| entry.unwrap().path());
-    let first = lineages().find(|lineage| lineage.join("origin").exists()).unwrap();
-    std::fs::remove_dir_all(path("seawall-data")).unwrap();
-
-    let _process = run(directory.path(), &[]);
-    stdout(&seawall_in(directory.path(), &["sync", "app"]));
-    wait_for("the first verification", TIMEOUT, || {
-        let status = seawall_in(directory.path(), &["status", "--json"]).stdout;
-        let status: serde_json::Value = serde_json::from_slice(&status).unwrap();
-        status["databases"][0]["destinations"][0]["verification"]["ok"] == true
-    });
-    std::fs::remove_dir_all(first).unwrap();
-    let restore = || seawall_in(directory.path(), &["restore", "-o", "copy.db", "file://backups/app"]);
-    wait_for("a snapshot replaces it", TIMEOUT, || restore().status.success());
-    assert!(lineages().any(|lineage| lineage.join("snapshot").exists()));
-}
-
-#[test]
 fn a_plain_sync_fails_once_another_machine_has_taken_over_at_any_destination() {
     let directory = tempfile::tempdir().unwrap();
     let (old, new) = (directory.path().join("old"), directory.path().join("new"));

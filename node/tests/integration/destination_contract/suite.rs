@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::{StreamExt, future, stream};
 use seawall_host::real::free_port;
 use seawall_node::destination::{ByteStream, Creation, Destination, DestinationError, ListedObject};
+use testkit::random::Random;
 
 use super::proxy::{Fault, Proxy};
 
@@ -35,13 +36,8 @@ pub fn parts(texts: &[&'static str]) -> Vec<Bytes> {
 
 /// `length` bytes without short repetitions, in pieces of an odd size.
 pub fn large(length: usize) -> Vec<Bytes> {
-    let mut state = 1_u64;
-    let bytes: Vec<u8> = (0..length)
-        .map(|_| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (state >> 56) as u8
-        })
-        .collect();
+    let mut bytes = vec![0; length];
+    Random::new(1).fill(&mut bytes);
     let bytes = Bytes::from(bytes);
     (0..length).step_by(700_001).map(|at| bytes.slice(at..length.min(at + 700_001))).collect()
 }
