@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join, join_all};
 use seawall_host::net::{Address, Credentials, Server};
 use seawall_host::task::OwnedTask;
 use seawall_host::{local, random, task, time};
@@ -229,7 +229,10 @@ impl Agent {
         }
         let claimed = databases.into_iter().zip(drained).filter(|(it, _)| !it.is_unclaimed());
         let complete_ones = claimed.filter_map(|(it, outcome)| Some((it, outcome.ok()?.ok()?)));
-        _ = time::timeout(RELEASE_TIMEOUT, release(self.id, complete_ones.collect())).await;
+        let complete_ones: Vec<_> = complete_ones.collect();
+        let heads: Vec<_> = complete_ones.iter().map(|(it, _)| (it.path.clone(), it.status().head)).collect();
+        let noting = task::blocking(move || heads.iter().for_each(|(path, head)| ship::note_stop(path, *head)));
+        _ = time::timeout(RELEASE_TIMEOUT, join(noting, release(self.id, complete_ones))).await;
         complete
     }
 }

@@ -195,6 +195,11 @@ pub const MUTANTS: &[Mutant] = &[
         "An old copy from another host does not become the newest state",
     ),
     mutant(
+        "stale-duplicate-taken-for-a-move",
+        "The leader follows any file with the right number while the agent of the original is away.",
+        "An old copy from another host does not become the newest state",
+    ),
+    mutant(
         "duplicate-followed-after-loss",
         "After the loss of a cluster, the next one takes a file that was left behind for its duplicate, which went on.",
         "An old copy from another host does not become the newest state",

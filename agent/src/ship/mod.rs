@@ -20,5 +20,6 @@ pub(crate) use attend::attend;
 pub(crate) use cluster::Cluster;
 pub(crate) use config::DriverConfig;
 pub(crate) use driver::{Driver, with_wal};
+pub(crate) use other_copy::note_stop;
 pub(crate) use refresh_clock::refresh_clock;
 pub(crate) use shared::Shared;

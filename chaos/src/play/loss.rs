@@ -43,7 +43,7 @@ impl<'a> Player<'a> {
         if during_a_loss {
             destroy(stage, fault, nodes)?;
         }
-        let how = if during_a_loss { Move::Copy } else { self.any_move() };
+        let how = if during_a_loss { Move::CopyAfterPowerCut } else { self.any_move() };
         let (agent, old) = move_application(stage, fault, &host, how)?;
         if during_a_loss {
             start_anew(stage, fault, None)?;

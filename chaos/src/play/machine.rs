@@ -31,12 +31,14 @@ const NOT_SHIPPED: &str = "is not shipped";
 pub(super) enum Move {
     /// `seawall restore`, from the cluster.
     Restore,
-    /// `cp -a`, which also copies the number by which the cluster knows the file.
+    /// `cp -a`, which also copies the number by which the cluster knows the file, after a clean stop.
     Copy,
+    /// The same after a power cut, which only a cluster that does not know the database accepts.
+    CopyAfterPowerCut,
 }
 
 impl<'a> Player<'a> {
-    /// Cuts the power of an application's host for good. Another machine continues in its place, at the same address.
+    /// Takes an application's host away. Another machine continues in its place, at the same address.
     ///
     /// # Errors
     /// If the harness or the restore fails.
@@ -75,11 +77,16 @@ pub(super) fn move_application<'a>(
         _ => None,
     });
     let agent = agent.context("only the machine of an application can be replaced")?;
-    shut_off(fault, victims);
+    if matches!(how, Move::Copy) {
+        // The applications come first, so that the agent ships all their commits.
+        victims.iter().rev().filter_map(Victim::service).for_each(|service| service.terminate(fault));
+    } else {
+        shut_off(fault, victims);
+    }
     let old = stage.carry_off(agent, fault)?;
     match how {
         Move::Restore => restore(stage, agent)?,
-        Move::Copy => copy(&old.path, &agent.path)?,
+        Move::Copy | Move::CopyAfterPowerCut => copy(&old.path, &agent.path)?,
     }
     let host = agent.service.host();
     stage.network().name_machine(host, format!("{}-{fault}", host.name()))?;

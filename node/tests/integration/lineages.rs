@@ -107,7 +107,7 @@ fn the_old_copy_of_a_host_that_comes_back_is_refused_until_somebody_chooses_it()
     // The first host comes back while the database is not being shipped.
     cluster.move_database(first.clone());
     cluster.start_agent();
-    let refused = "transactions and";
+    let refused = " s behind";
     wait_for("the refusal", TIMEOUT, || cluster.log_of("agent").contains(refused));
     let error = cluster.sync("app", "quorum", "1s").unwrap_err();
     assert!(error.contains("the newest state of `app`") && error.contains("--new-lineage app"), "{error}");
@@ -147,6 +147,32 @@ fn a_move_that_copies_the_number_of_a_file_leaves_an_old_copy_behind_too() {
     wait_for("the old copy is refused", TIMEOUT, || {
         cluster.sync("app", "quorum", "1s").unwrap_err().contains("It is not shipped")
     });
+}
+
+#[test]
+fn a_duplicate_with_the_number_of_a_file_is_refused_once_the_original_has_gone_on() {
+    let mut cluster = Cluster::new(1, "");
+    let original = cluster.ship();
+    application::write(&original, SEED, Some(5));
+    cluster.sync_until_done("app", "quorum", TIMEOUT);
+    cluster.take_agent().terminate(TIMEOUT);
+    let stale = cluster.path("stale.db");
+    stdout(&Command::new("cp").arg("-a").args([&original, &stale]).output().unwrap());
+    cluster.start_agent();
+    application::write(&original, SEED, Some(5));
+    cluster.sync_until_done("app", "quorum", TIMEOUT);
+    cluster.take_agent().terminate(TIMEOUT);
+
+    cluster.move_database(stale);
+    cluster.start_agent();
+    wait_for("the duplicate is refused", TIMEOUT, || {
+        cluster.sync("app", "quorum", "1s").unwrap_err().contains("It is not shipped")
+    });
+    cluster.take_agent().kill();
+    cluster.move_database(original.clone());
+    cluster.start_agent();
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    compare(&cluster, &original);
 }
 
 #[test]

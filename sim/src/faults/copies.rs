@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use seawall_agent::DatabaseConfig;
+use seawall_host::local;
+use seawall_proto::FILE_NOTE;
 
 use super::hosts::any_host;
 use super::{draw, strike, wait};
@@ -50,8 +52,12 @@ async fn elsewhere(stage: &Stage, host: &Host) -> Result<(), SourceError> {
         return Ok(());
     }
     let path = host.application.copy_elsewhere(source)?;
-    let alone = draw(|random| random.chance(0.5));
-    strike(stage, "old-copy-elsewhere", || format!("`{name}`, alone: {alone}"));
+    let (alone, has_note) = draw(|random| (random.chance(0.5), random.chance(0.5)));
+    // As with `cp -a`.
+    if let Some(note) = local::attribute(source.path(), FILE_NOTE).filter(|_| has_note) {
+        let _ = local::set_attribute(&path, FILE_NOTE, &note);
+    }
+    strike(stage, "old-copy-elsewhere", || format!("`{name}`, alone: {alone}, with its note: {has_note}"));
     if alone {
         host.kill_agent();
         host.kill_rival();

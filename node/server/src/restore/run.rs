@@ -63,7 +63,7 @@ pub async fn note(output: &Path, copy: u64, state: Position) -> io::Result<()> {
 async fn write_note(output: &Path, copy: u64, state: Position, fenced: bool) -> io::Result<()> {
     let Position { lineage, txid, checksum } = state;
     let state = Some(v1::State { lineage: lineage.0, txid: txid.0, checksum: checksum.0, fenced });
-    let note = v1::FileNote { copy, state }.encode_to_vec();
+    let note = v1::FileNote { copy, state, stopped_at: 0 }.encode_to_vec();
     let output = output.to_owned();
     task::blocking(move || local::set_attribute(&output, FILE_NOTE, &note)).await.map_err(io::Error::other)?
 }

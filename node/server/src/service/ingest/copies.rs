@@ -23,8 +23,8 @@ const MAX_RECORDS: usize = 100_000;
 /// Whether the cluster may follow the claimed copy. It may if this is the copy that it has followed so far, whatever
 /// happened to it. Another copy must have the newest state, or must have been restored from it (`is_noted`).
 ///
-/// Some programs copy a file with its number. Such a duplicate does not count as the original if the original's agent
-/// `is_shipping`, if the duplicate has had to wait for that agent, or if it was made before this lineage began.
+/// Some programs copy a file with its number. Such a duplicate counts as the original only if it was made after the
+/// original's agent had stopped at the newest state, and no other agent `is_shipping`.
 fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool, is_shipping: bool) -> bool {
     view.head.txid == 0
         || claim.new_lineage
@@ -42,8 +42,11 @@ fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool, is_
                     // name.
                     let is_machine = known.machine != 0 && known.machine == claimed.machine;
                     let is_of_earlier = followed_copy(claim).is_some_and(|copy| copy.lineage.0 != view.head.lineage);
-                    let has_waited = claim.is_superseded && known.inode != claimed.inode;
-                    let is_duplicate = (is_shipping || is_of_earlier || has_waited) && is_elsewhere(known, claimed);
+                    let may_be_stale = followed_copy(claim).is_some()
+                        && known.inode != claimed.inode
+                        && claimed.stopped_at != view.head.txid
+                        && !mutant("stale-duplicate-taken-for-a-move");
+                    let is_duplicate = may_be_stale || (is_shipping || is_of_earlier) && is_elsewhere(known, claimed);
                     let has_number = known.copy == claimed.copy && !is_duplicate;
                     has_number || lacks_new_number(known, claimed) || is_place && is_machine
                 } else {
@@ -58,7 +61,7 @@ fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool, is_
 
 /// The claimed file, if a cluster has followed it.
 fn followed_copy(claim: &v1::ClaimRequest) -> Option<FollowedCopy> {
-    FollowedCopy::of(v1::FileNote { copy: claim.file?.copy, state: claim.noted })
+    FollowedCopy::of(v1::FileNote { copy: claim.file?.copy, state: claim.noted, stopped_at: 0 })
 }
 
 /// Whether the claimed file is another one than the known, or on another machine.
@@ -80,7 +83,7 @@ pub(super) fn numbered(known: Option<v1::FileId>, claimed: v1::FileId) -> v1::Fi
         Some(known) if known.copy == claimed.copy && is_elsewhere(known, claimed) => (random::u64(), claimed.copy),
         _ => (claimed.copy, 0),
     };
-    v1::FileId { copy, former_copy, ..claimed }
+    v1::FileId { copy, former_copy, stopped_at: 0, ..claimed }
 }
 
 /// The copy that may come back if `claim` is granted; 0 if there is none. An old copy that still has the newest state is
@@ -207,7 +210,7 @@ mod tests {
     use super::*;
 
     fn file(inode: u64, copy: u64) -> Option<v1::FileId> {
-        Some(v1::FileId { file_system: 1, inode, copy, machine: 1, former_copy: 0 })
+        Some(v1::FileId { file_system: 1, inode, copy, machine: 1, ..v1::FileId::default() })
     }
 
     fn view(copy: u64) -> DatabaseView {
@@ -265,11 +268,16 @@ mod tests {
     }
 
     #[test]
-    fn a_duplicate_that_had_to_wait_does_not_slip_in_while_the_agent_of_the_original_restarts() {
-        let waited = |file| v1::ClaimRequest { is_superseded: true, ..claim("two:/app.db", file) };
-        assert!(!may_follow(&view(7), &waited(file(4, 7)), false, false));
+    fn a_duplicate_is_a_move_only_if_it_was_made_after_the_last_commit_was_shipped() {
+        let may_follow = |file: Option<v1::FileId>, stopped_at| {
+            let file = file.map(|file| v1::FileId { stopped_at, ..file });
+            let noted = Some(v1::State { lineage: 5, ..v1::State::default() });
+            may_follow(&view(7), &v1::ClaimRequest { noted, ..claim("two:/app.db", file) }, false, false)
+        };
+        assert!(may_follow(file(4, 7), 9));
+        assert!(!may_follow(file(4, 7), 8) && !may_follow(file(4, 7), 0));
         let same_disk = file(1, 7).map(|file| v1::FileId { machine: 2, file_system: 2, ..file });
-        assert!(may_follow(&view(7), &waited(same_disk), false, false));
+        assert!(may_follow(same_disk, 0), "its machine died, and the disk was given to another");
     }
 
     #[test]
