@@ -21,6 +21,7 @@ import re
 import shutil
 import socket
 import sqlite3
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -37,7 +38,7 @@ NAME = "t/{path}"
 
 Row = collections.namedtuple(
     "Row",
-    "databases intake agent_cpu agent_memory node_cpu node_memory disk log objects turns turns_alone at_once at_once_alone agent_busy "
+    "databases intake agent_cpu agent_memory node_cpu node_memory disk log objects turns turns_alone turns_apart at_once at_once_alone agent_busy "
     "failover node_start agent_start",
 )
 
@@ -117,6 +118,32 @@ def write(paths, seconds, at_once):
     for writer in writers:
         writer.join()
     return sum(counts) / seconds
+
+
+def set_cores(pid, cores):
+    for task in pathlib.Path(f"/proc/{pid}/task").iterdir():
+        with contextlib.suppress(ProcessLookupError):
+            os.sched_setaffinity(int(task.name), cores)
+
+
+def share_on_own_core(processes, written, alone):
+    """How much of its rate a writer keeps that has a core to itself, as when the nodes are on other machines: the median of five turns."""
+    cores = os.sched_getaffinity(0)
+    own = {min(cores)}
+    try:
+        set_cores(os.getpid(), own)
+        for process in processes:
+            set_cores(process.pid, cores - own or own)
+        shares = []
+        for _ in range(5):
+            # What is left of the last turn must not slow down the writer that is alone.
+            time.sleep(2)
+            without = write(alone, WRITE_SECONDS / 2, False)
+            shares.append(write(written, WRITE_SECONDS / 2, False) / without)
+        return statistics.median(shares)
+    finally:
+        for pid in [os.getpid(), *(process.pid for process in processes)]:
+            set_cores(pid, cores)
 
 
 class Cluster:
@@ -215,6 +242,7 @@ def measure(seawall, count):
             objects = sum(path.is_file() for path in (directory / "backups").rglob("*")) / count
             written = [databases / f"{number}.db" for number in range(min(count, 100))]
             turns = write(written, WRITE_SECONDS, False)
+            turns_apart = share_on_own_core(processes, written, alone)
             busy = processor(cluster.agent)
             at_once = write(written[:50], WRITE_SECONDS, True)
             busy = (processor(cluster.agent) - busy) / WRITE_SECONDS
@@ -242,7 +270,7 @@ def measure(seawall, count):
         finally:
             cluster.stop()
         costs = (agent, agent_memory, max(nodes), max(node_memory), disk, log, objects)
-        writes = (turns, turns_alone, at_once, at_once_alone, busy)
+        writes = (turns, turns_alone, turns_apart, at_once, at_once_alone, busy)
         return Row(count, intake, *costs, *writes, failover, node_start, agent_start)
 
 
@@ -256,6 +284,7 @@ def table(rows):
         ("each on a node's disk, and in its log", lambda row: f"{row.disk / 1000:.0f} kB, {row.log / 1000:.1f} kB"),
         ("objects of each at the destination", lambda row: f"{row.objects:.1f}"),
         ("100 written in turns", lambda row: f"{row.turns:.0f}/s ({row.turns / row.turns_alone:.0%} of alone)"),
+        ("… by a writer on a core of its own", lambda row: f"{row.turns_apart:.0%} of alone"),
         ("50 written at once", lambda row: f"{row.at_once:.0f}/s ({row.at_once / row.at_once_alone:.0%} of alone)"),
         ("… agent meanwhile", lambda row: f"{row.agent_busy:.0%} of a core"),
         ("leader killed → acknowledged again", lambda row: f"{row.failover:.1f} s"),
