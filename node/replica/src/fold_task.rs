@@ -422,7 +422,10 @@ impl Work {
     async fn remove_older_lineages(&self) -> Result<(), ImageError> {
         let (database, newest) = (self.image.database(), self.image.lineage());
         for lineage in self.images.lineages(database).into_iter().filter(|lineage| *lineage < newest) {
-            self.images.remove(database, lineage).await?;
+            // A removal holds a lock that the folder may wait for, and it polls no worker while it waits.
+            let (images, database) = (self.images.clone(), database.clone());
+            let removed = task::spawn(async move { images.remove(&database, lineage).await }).await;
+            removed.map_err(|error| ImageError::Io { image: self.name(), source: io::Error::other(error) })??;
         }
         Ok(())
     }
