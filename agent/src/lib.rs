@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, join, join_all};
+use futures::future::{BoxFuture, join_all};
 use seawall_host::net::{Address, Credentials, Server};
 use seawall_host::task::OwnedTask;
 use seawall_host::{local, random, task, time};
@@ -204,6 +204,8 @@ impl Agent {
         for (database, _) in leaving.iter().zip(&drained).filter(|(_, outcome)| !is_over(outcome)) {
             tracing::warn!(database = %database.name, "the last commits were not shipped within {limit:?}");
         }
+        let complete = leaving.iter().zip(&drained).filter(|(_, outcome)| matches!(outcome, Ok(Ok(_))));
+        note_stops(complete.map(|(database, _)| database)).await;
         self.fleet.follow(listed, searches);
         Ok(())
     }
@@ -230,11 +232,19 @@ impl Agent {
         let claimed = databases.into_iter().zip(drained).filter(|(it, _)| !it.is_unclaimed());
         let complete_ones = claimed.filter_map(|(it, outcome)| Some((it, outcome.ok()?.ok()?)));
         let complete_ones: Vec<_> = complete_ones.collect();
-        let heads: Vec<_> = complete_ones.iter().map(|(it, _)| (it.path.clone(), it.status().head)).collect();
-        let noting = task::blocking(move || heads.iter().for_each(|(path, head)| ship::note_stop(path, *head)));
-        _ = time::timeout(RELEASE_TIMEOUT, join(noting, release(self.id, complete_ones))).await;
+        note_stops(complete_ones.iter().map(|(database, _)| database)).await;
+        _ = time::timeout(RELEASE_TIMEOUT, release(self.id, complete_ones)).await;
         complete
     }
+}
+
+/// Records in the files of these databases how far they were shipped, in case they are about to move.
+fn note_stops<'a>(databases: impl Iterator<Item = &'a DatabaseHandle>) -> BoxFuture<'static, ()> {
+    let heads: Vec<_> = databases.map(|it| (it.path.clone(), it.status().head)).collect();
+    Box::pin(async move {
+        let noting = task::blocking(move || heads.iter().for_each(|(path, head)| ship::note_stop(path, *head)));
+        _ = time::timeout(RELEASE_TIMEOUT, noting).await;
+    })
 }
 
 /// Whether nothing is left to ship, or another agent ships it. A database whose file was deleted is stopped meanwhile.

@@ -24,7 +24,8 @@ const MAX_RECORDS: usize = 100_000;
 /// happened to it. Another copy must have the newest state, or must have been restored from it (`is_noted`).
 ///
 /// Some programs copy a file with its number. Such a duplicate counts as the original only if it was made after the
-/// original's agent had stopped at the newest state, and no other agent `is_shipping`.
+/// original's agent had stopped at the newest state, and that agent has not come back: it neither `is_shipping`, nor has
+/// kept the duplicate waiting.
 fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool, is_shipping: bool) -> bool {
     view.head.txid == 0
         || claim.new_lineage
@@ -42,10 +43,12 @@ fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool, is_
                     // name.
                     let is_machine = known.machine != 0 && known.machine == claimed.machine;
                     let is_of_earlier = followed_copy(claim).is_some_and(|copy| copy.lineage.0 != view.head.lineage);
-                    let may_be_stale = followed_copy(claim).is_some()
-                        && known.inode != claimed.inode
-                        && claimed.stopped_at != view.head.txid
-                        && !mutant("stale-duplicate-taken-for-a-move");
+                    // Some file systems have other inodes after each mount, and some containers have no machine id.
+                    let has_moved = known.inode != claimed.inode && !(is_place && known.machine == claimed.machine);
+                    let is_fresh = claimed.stopped_at == view.head.txid && !claim.is_superseded
+                        || followed_copy(claim).is_none()
+                        || mutant("stale-duplicate-taken-for-a-move");
+                    let may_be_stale = has_moved && !is_fresh;
                     let is_duplicate = may_be_stale || (is_shipping || is_of_earlier) && is_elsewhere(known, claimed);
                     let has_number = known.copy == claimed.copy && !is_duplicate;
                     has_number || lacks_new_number(known, claimed) || is_place && is_machine
@@ -278,6 +281,14 @@ mod tests {
         assert!(!may_follow(file(4, 7), 8) && !may_follow(file(4, 7), 0));
         let same_disk = file(1, 7).map(|file| v1::FileId { machine: 2, file_system: 2, ..file });
         assert!(may_follow(same_disk, 0), "its machine died, and the disk was given to another");
+
+        let noted = Some(v1::State { lineage: 5, ..v1::State::default() });
+        let fresh = file(4, 7).map(|file| v1::FileId { stopped_at: 9, ..file });
+        let waited = v1::ClaimRequest { noted, is_superseded: true, ..claim("two:/app.db", fresh) };
+        assert!(!super::may_follow(&view(7), &waited, false, false), "the original's agent is only restarting");
+        let nameless = |inode| file(inode, 7).map(|file| v1::FileId { machine: 0, ..file });
+        let remounted = v1::ClaimRequest { noted, ..claim("one:/app.db", nameless(4)) };
+        assert!(super::may_follow(&DatabaseView { file: nameless(1), ..view(7) }, &remounted, false, false));
     }
 
     #[test]
