@@ -344,7 +344,7 @@ fn a_copy_that_was_refused_does_not_become_the_newest_by_the_loss_of_the_cluster
     let (old, moved) = ship_and_move(&mut cluster);
     cluster.move_database(old);
     cluster.start_agent();
-    says(&cluster, "agent", "transactions and");
+    says(&cluster, "agent", " s behind");
     // Only the agent knows, as with a copy that was never followed.
     for destination in ["one", "two"] {
         for lineage in fs::read_dir(cluster.path(destination).join("app")).unwrap() {
