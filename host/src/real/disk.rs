@@ -43,6 +43,16 @@ fn job<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static)
     .boxed()
 }
 
+/// Unlocks a file when it is dropped. Closing it is not enough: a child that another thread is starting shares the lock
+/// until it runs its program.
+struct LockedFile(fs::File);
+
+impl Drop for LockedFile {
+    fn drop(&mut self) {
+        let _ = rustix::fs::flock(&self.0, rustix::fs::FlockOperation::Unlock);
+    }
+}
+
 impl Disk for RealDisk {
     fn open(&self, path: PathBuf, mode: OpenMode) -> BoxFuture<'static, io::Result<Arc<dyn RawFile>>> {
         job(move || {
@@ -125,7 +135,7 @@ impl Disk for RealDisk {
             let mut options = fs::OpenOptions::new();
             let file = options.create(true).truncate(false).write(true).custom_flags(NO_LINK).open(path)?;
             rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
-            Ok(LockGuard::new(Box::new(file)))
+            Ok(LockGuard::new(Box::new(LockedFile(file))))
         })
     }
 
