@@ -8,8 +8,8 @@ use seawall_host::task;
 use seawall_proto::segment::SegmentDecoder;
 
 use super::files::Files;
-use super::image::{Loaded, Shared, State};
 use super::meta::Meta;
+use super::shared::{Loaded, Shared, State};
 use super::working::{FoldError, Step, Working};
 use super::{ImageError, ImageManifest};
 

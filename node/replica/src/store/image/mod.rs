@@ -14,14 +14,17 @@ mod meta;
 mod name;
 mod page_entry;
 mod reader;
+mod shared;
 mod snapshot;
+mod status;
 mod store;
 #[cfg(test)]
 mod tests;
 mod working;
 
 pub use error::ImageError;
-pub use image::{Image, ImageStatus};
+pub use image::Image;
 pub use reader::ImageReader;
 pub use snapshot::SegmentStream;
+pub use status::ImageStatus;
 pub use store::{ImageManifest, ImageOptions, ImageStore};

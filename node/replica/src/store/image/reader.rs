@@ -13,8 +13,9 @@ use seawall_proto::checksum::Checksum;
 use seawall_proto::position::{PageNumber, Position, Txid};
 
 use super::frozen::{Frozen, Part};
-use super::image::{Image, Shared};
+use super::image::Image;
 use super::page_entry::PageEntry;
+use super::shared::Shared;
 use super::snapshot::{self, SegmentStream};
 use super::working::BLOCK_ENTRIES;
 use super::{ImageError, ImageManifest};

@@ -16,8 +16,8 @@ use seawall_proto::position::{Lineage, PageSize, Position, Txid};
 use tokio::sync::Notify;
 
 use super::common::Common;
-use super::image::Pending;
 use super::name;
+use super::shared::Pending;
 use super::{Image, ImageError, ImageReader, SegmentStream};
 
 /// How many databases have their images opened at once. A node may have thousands, and starts only when all are open.
