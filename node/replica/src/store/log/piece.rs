@@ -16,6 +16,8 @@ use super::record::{
     BATCH_HEADER, BatchBuilder, BatchHeader, Kind, PayloadLocation, RECORD_HEADER, Record, RecordHead, decode_head,
 };
 
+/// Zeros follow a batch only if they have room for this many of its size.
+const BATCHES_AHEAD: u64 = 4;
 /// The largest size of a piece's first batch.
 const MAX_OPENING: usize = BATCH_HEADER + RECORD_HEADER + MAX_MARKS;
 /// The suffix of an unfinished copy.
@@ -115,6 +117,18 @@ impl OpenPiece {
         self.write_last(batch.finish(), bytes).await?;
         let stored_first = range.map_or(0, |(first, _)| first);
         Ok(SealedPiece { salt: self.salt, bytes, stored_first, rows_offset: rows.offset, range })
+    }
+
+    /// How many zeros to write after the next batch, which has `len` bytes: `ahead` or none. Large batches would gain less
+    /// than it costs to write everything twice.
+    pub(super) fn zeros_after(&self, len: u64, ahead: u64) -> u64 {
+        if self.bytes + len > self.len && len <= ahead / BATCHES_AHEAD { ahead } else { 0 }
+    }
+
+    /// Writes and syncs a batch, followed by this many `zeros`.
+    pub(super) async fn write_next(&self, mut batch: Vec<Bytes>, zeros: u64) -> io::Result<()> {
+        batch.extend((zeros > 0).then(|| Bytes::from(vec![0; zeros as usize])));
+        self.file.write_and_sync(self.bytes, batch).await
     }
 
     /// Writes and syncs a batch that ends at `end`, and makes that the end of the file.

@@ -20,8 +20,6 @@ use super::shared::Shared;
 
 /// A batch ends when it has this many bytes. The rest goes into the next one.
 pub(super) const BATCH_BYTES: u64 = 8 << 20;
-/// Zeros follow a batch only if they have room for this many of its size.
-const BATCHES_AHEAD: u64 = 4;
 
 pub(super) struct Writer {
     shared: Arc<Shared>,
@@ -83,26 +81,11 @@ impl Writer {
             metrics::counter!("seawall_log_written_bytes_total").increment(batch.len());
             let has_payload =
                 || effects.iter().any(|it| matches!(it, Effect::Entry { payload, .. } if !payload.is_empty()));
-            let zeros = if closed { 0 } else { self.zeros_after(batch.len()) };
+            let zeros = if closed { 0 } else { self.piece.zeros_after(batch.len(), self.options.zeros_ahead) };
             let written = if mutant("payload-not-synced") && has_payload() {
                 self.piece.file.write_at(self.piece.bytes, batch.finish()).await
             } else {
-                let mut parts = batch.finish();
-                let without_zeros = parts.len();
-                parts.extend((zeros > 0).then(|| Bytes::from(vec![0; zeros as usize])));
-                let mut wait = DiskFullRetry::new(&self.shared);
-                loop {
-                    let written = if closed {
-                        self.piece.write_last(parts.clone(), bytes).await
-                    } else {
-                        self.piece.file.write_and_sync(self.piece.bytes, parts.clone()).await
-                    };
-                    if let Some(written) = wait.after(written).await {
-                        break written;
-                    }
-                    // The batch alone may fit, and it may be the one that lets pieces be deleted.
-                    parts.truncate(without_zeros);
-                }
+                self.write_when_there_is_space(batch, zeros, closed).await
             };
             if !mutant("failed-fsync-ignored") {
                 written?;
@@ -123,11 +106,27 @@ impl Writer {
         Ok(!closed)
     }
 
-    /// How many zeros to write after the next batch, which has `len` bytes. Large batches would gain less than it costs to
-    /// write everything twice.
-    fn zeros_after(&self, len: u64) -> u64 {
-        let ahead = self.options.zeros_ahead;
-        if self.piece.bytes + len > self.piece.len && len <= ahead / BATCHES_AHEAD { ahead } else { 0 }
+    /// Writes and syncs a batch, followed by this many `zeros`, or by the end of the file if it `is_last`.
+    async fn write_when_there_is_space(
+        &mut self,
+        batch: BatchBuilder,
+        mut zeros: u64,
+        is_last: bool,
+    ) -> io::Result<()> {
+        let (end, parts) = (self.piece.bytes + batch.len(), batch.finish());
+        let mut wait = DiskFullRetry::new(&self.shared);
+        loop {
+            let written = if is_last {
+                self.piece.write_last(parts.clone(), end).await
+            } else {
+                self.piece.write_next(parts.clone(), zeros).await
+            };
+            if let Some(written) = wait.after(written).await {
+                return written;
+            }
+            // The batch alone may fit, and it may be the one that lets pieces be deleted.
+            zeros = 0;
+        }
     }
 
     /// Takes as much from the queue as fits into one batch.
