@@ -187,6 +187,9 @@ pub enum CaptureError {
     /// The database can't be read. This capture is finished.
     #[error(transparent)]
     Unusable(OpenError),
+    /// The database has lost pages that a comparison had shipped. This capture is finished, and so is the transaction.
+    #[error("the database shrank while it was being shipped")]
+    Shrank,
     /// The encoder refused what was captured. This capture is finished.
     #[error("cannot encode the captured transactions: {0}")]
     Encode(#[from] EncodeError),

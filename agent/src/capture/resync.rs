@@ -55,6 +55,8 @@ pub struct Resync {
     /// Pages that were newer than what was captured: the commit that changed them is found by the next look.
     awaited: BTreeSet<PageNumber>,
     is_shipping: bool,
+    /// The highest page that the open transaction has shipped.
+    highest: u32,
     /// Steps in a row in which the database file ended too early.
     cut_short: u32,
 }
@@ -101,7 +103,15 @@ impl Resync {
     }
 
     const fn in_phase(base: PageVector, phase: Phase) -> Self {
-        Self { base, phase, changed: BTreeSet::new(), awaited: BTreeSet::new(), is_shipping: false, cut_short: 0 }
+        Self {
+            base,
+            phase,
+            changed: BTreeSet::new(),
+            awaited: BTreeSet::new(),
+            is_shipping: false,
+            highest: 0,
+            cut_short: 0,
+        }
     }
 
     /// Starts to compare again, because something was missed; what was shipped so far still counts.
@@ -223,6 +233,9 @@ impl Resync {
             return Ok(());
         }
         let count = capture.vector.page_count();
+        if self.highest > count {
+            return Err(CaptureError::Shrank);
+        }
         if self.is_shipping || self.base.page_count() != count {
             self.begin(capture, sink)?;
             capture.vector.commit(count).map_err(Discontinuity::from)?;
@@ -268,6 +281,7 @@ impl Resync {
             }
             self.begin(capture, sink)?;
             sink.page(page, &buffer)?;
+            self.highest = self.highest.max(page.0);
             self.base.put(page, expected).map_err(Discontinuity::from)?;
         }
         Ok(())

@@ -42,6 +42,7 @@ pub(super) fn end_of(error: CaptureError) -> End {
         CaptureError::Discontinuity(discontinuity) => {
             End::Reclaim { reason: discontinuity.reason(), error: discontinuity.to_string() }
         }
+        CaptureError::Shrank => End::Reclaim { reason: "shrank", error: error.to_string() },
         CaptureError::Encode(error) => {
             End::Reclaim { reason: "encode", error: format!("cannot encode the captured transactions: {error}") }
         }

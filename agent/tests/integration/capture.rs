@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rusqlite::Connection;
-use seawall_agent::capture::{Capture, CaptureError, Discontinuity, Look, OpenError};
+use seawall_agent::capture::{Base, Capture, CaptureError, Discontinuity, Look, OpenError, Progress, Resync};
 
-use crate::support::{Follower, clock, database, has_python, insert, patiently, python, run_python, world};
+use crate::support::{Follower, Model, clock, database, has_python, insert, patiently, python, run_python, world};
 
 fn wal_of(path: &Path) -> PathBuf {
     format!("{}-wal", path.display()).into()
@@ -224,6 +224,24 @@ fn another_chain_at_the_recorded_frame_is_not_resumed() {
     follower.path = life;
     assert!(!follower.begin_again(), "same salts, enough frames, but other ones");
     follower.settle();
+}
+
+#[test]
+fn a_comparison_starts_again_if_the_database_loses_pages_that_it_has_shipped() {
+    world();
+    let directory = tempfile::tempdir().unwrap();
+    let (path, app) = database(directory.path(), 4096);
+    insert(&app, 0, 1000, 300);
+    let mut capture = Capture::open(&path, clock()).unwrap();
+    patiently(|| capture.attach()).unwrap();
+    let (mut resync, mut model) = (Resync::new(Base::Nothing, &capture), Model::new(capture.page_size()));
+    while model.shipped_pages < 20 {
+        assert_eq!(patiently(|| resync.step(&mut capture, &mut model, 4096)).unwrap(), Progress::More);
+    }
+    app.execute_batch("DELETE FROM t; VACUUM").unwrap();
+    let mut steps = std::iter::repeat_with(|| patiently(|| resync.step(&mut capture, &mut model, 4096)));
+    let end = steps.find(|step| !matches!(step, Ok(Progress::More)));
+    assert!(matches!(end, Some(Err(CaptureError::Shrank))), "{end:?}");
 }
 
 #[test]

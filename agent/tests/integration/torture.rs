@@ -1,6 +1,7 @@
 //! Captures a database that several processes write to, vacuum and checkpoint, while some are killed. Compares it page
 //! by page with what SQLite itself reads in exactly the captured state.
 
+use std::process::Child;
 use std::time::{Duration, Instant};
 
 use crate::support::{Follower, clock, database, has_python, insert, python, world};
@@ -40,6 +41,16 @@ while True:
         if c.in_transaction: c.execute('ROLLBACK')
 ";
 
+/// A process that writes until it is dropped, even if a test fails.
+struct Writer(Child);
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
 fn torture(kind: &str, seconds: u64, writers: usize) -> Option<Follower> {
     if !has_python() {
         return None;
@@ -53,7 +64,7 @@ fn torture(kind: &str, seconds: u64, writers: usize) -> Option<Follower> {
     let mut seed = 0;
     let mut spawn = || {
         seed += 1;
-        python(WRITER, &[path.to_str().unwrap(), &seed.to_string(), kind])
+        Writer(python(WRITER, &[path.to_str().unwrap(), &seed.to_string(), kind]))
     };
     let mut children: Vec<_> = (0..writers).map(|_| spawn()).collect();
     let start = Instant::now();
@@ -71,10 +82,7 @@ fn torture(kind: &str, seconds: u64, writers: usize) -> Option<Follower> {
         }
         if start.elapsed() > next_kill {
             next_kill += Duration::from_millis(700);
-            let victim = &mut children[kills % writers];
-            victim.kill().unwrap();
-            victim.wait().unwrap();
-            *victim = spawn();
+            children[kills % writers] = spawn();
             kills += 1;
         }
         if start.elapsed() > next_life {
@@ -87,10 +95,7 @@ fn torture(kind: &str, seconds: u64, writers: usize) -> Option<Follower> {
             follower.compare();
         }
     }
-    for child in &mut children {
-        child.kill().unwrap();
-        child.wait().unwrap();
-    }
+    drop(children);
     follower.settle();
     println!(
         "{kind}: {} commits, {} exact comparisons, {kills} kills, {lives} lives, {} resyncs, {} WAL restarts, surprises {:?}",

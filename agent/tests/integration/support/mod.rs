@@ -191,6 +191,7 @@ impl Follower {
                 self.discontinuities.push(discontinuity.reason());
                 self.position = None;
             }
+            CaptureError::Shrank => self.position = None,
             other => panic!("{other}"),
         }
     }
