@@ -1,6 +1,7 @@
 //! An agent that starts while its cluster is unreachable, but a node of another cluster answers.
 
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,9 +78,18 @@ impl World for HastyWorld {
     }
 }
 
+#[test]
+fn what_an_emptied_node_took_in_goes_to_the_others_once_they_are_back() {
+    let arguments = ["two_clusters::in_haste", "--exact", "--ignored"];
+    let output = Command::new(std::env::current_exe().unwrap()).args(arguments).output().unwrap();
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && said.contains("1 passed"), "{said}");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_an_emptied_node_took_in_goes_to_the_others_once_they_are_back() {
-    seawall_host::install(Arc::new(HastyWorld(RealWorld::new())));
+#[ignore = "the test above starts it as a separate process, which can have its own clock"]
+async fn in_haste() {
+    assert!(seawall_host::install(Arc::new(HastyWorld(RealWorld::new()))));
     let directory = tempfile::tempdir().unwrap();
     let (path, app) = database(directory.path(), 4096);
     insert(&app, 0, 50, 300);
