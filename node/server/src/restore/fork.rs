@@ -72,6 +72,15 @@ pub(super) fn discarded_commits(listing: &Listing, when: When) -> Vec<String> {
     others.iter().filter(is_news).filter_map(tail).collect()
 }
 
+/// A lineage that continued the history after `state`, but of which the source has nothing, perhaps because it was away
+/// all that time.
+pub(super) fn missed_after(listing: &Listing, (lineage, txid): (Lineage, Txid)) -> Option<Lineage> {
+    let parents = listing.origins.values().filter_map(|origin| Some(Lineage(origin.parent?.lineage)));
+    let is_missed = |parent: &Lineage| *parent > lineage && listing.last_of(*parent).is_none();
+    let next = listing.lineages().into_iter().filter(|other| *other > lineage).min()?;
+    parents.filter(|parent| *parent < next).find(is_missed).filter(|_| listing.last_of(lineage) == Some(txid))
+}
+
 /// The last transaction of its `parent` that `lineage` has. A file that was shipped before does not say how far it is,
 /// so the origin names the newest state at that time. But an old copy begins with the checksum of an earlier one.
 fn continued_at(listing: &Listing, lineage: Lineage, parent: v1::State) -> Txid {
@@ -112,18 +121,30 @@ mod tests {
 
     use super::*;
 
+    fn object(lineage: u64, txid: u64, checksum: u64) -> SourceObject {
+        let (lineage, txid, checksum_after) = (Lineage(lineage), Txid(txid), Checksum(checksum));
+        let name = ObjectName { lineage, level: Level::Log, first: txid, last: txid, checksum_after, base: None };
+        SourceObject::listed(&Arc::from("here"), name, 100)
+    }
+
     /// Lineage 1 has the txids 1 to 4, whose checksums are ten times that. Lineage 2 begins with `checksum`, and its
     /// origin names `txid`.
     fn left_out(txid: u64, checksum: u64) -> Vec<String> {
-        let object = |lineage, txid, checksum| {
-            let (lineage, txid, checksum_after) = (Lineage(lineage), Txid(txid), Checksum(checksum));
-            let name = ObjectName { lineage, level: Level::Log, first: txid, last: txid, checksum_after, base: None };
-            SourceObject::listed(&Arc::from("here"), name, 100)
-        };
         let objects = (1..=4).map(|txid| object(1, txid, 10 * txid)).chain([object(2, 1, checksum)]).collect();
         let parent = Some(v1::State { lineage: 1, txid, checksum: 10 * txid, fenced: false });
         let origins = [(Lineage(2), v1::Origin { parent, ..v1::Origin::default() })].into();
         discarded_commits(&Listing { objects, origins, ..Listing::default() }, When::Newest)
+    }
+
+    #[test]
+    fn notices_a_missing_lineage_only_right_after_the_state_that_is_restored() {
+        let objects = vec![object(1, 1, 1), object(1, 2, 2), object(3, 1, 3), object(5, 1, 4)];
+        let origin =
+            |lineage| v1::Origin { parent: Some(v1::State { lineage, ..Default::default() }), ..Default::default() };
+        let origins = [(Lineage(3), origin(1)), (Lineage(5), origin(4))].into();
+        let listing = Listing { objects, origins, ..Listing::default() };
+        let missed = |(lineage, txid)| missed_after(&listing, (Lineage(lineage), Txid(txid)));
+        assert_eq!([(1, 1), (1, 2), (3, 1), (5, 1)].map(missed), [None, None, Some(Lineage(4)), None]);
     }
 
     #[test]

@@ -3,18 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use seawall_host::probe::mutant;
+use seawall_host::time::UnixMillis;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::position::{Lineage, Position, Txid};
 
 use super::apply::ApplyError;
 use super::chains::Chains;
 use super::error::RestoreError;
-use super::fork;
 use super::options::{RestoreOptions, When};
 use super::outcome::Progress;
 use super::plan::{self, Goal, Plan, PlanError};
 use super::source::{Listing, RestoreSource, SearchScope, SourceError, SourceObject};
 use super::times::{self, Resolved};
+use super::{fork, show_time};
 
 /// How often to list a source that keeps changing.
 const MAX_LISTINGS: usize = 20;
@@ -111,12 +112,30 @@ impl<'a> Search<'a> {
             return Err(RestoreError::Forked { origin, lineages, newest: *newest });
         }
         for tail in fork::discarded_commits(&self.listing, self.options.when) {
-            let message = format!("not restored, because another machine took over without these commits: {tail}");
-            if self.warned.insert(message.clone()) {
-                self.progress.warn(&message);
-            }
+            self.warn_once(format!("not restored, because another machine took over without these commits: {tail}"));
         }
         Ok(())
+    }
+
+    fn warn_once(&mut self, message: String) {
+        if !self.warned.contains(&message) {
+            self.progress.warn(&message);
+            self.warned.insert(message);
+        }
+    }
+
+    /// Warns if a newer state than that of `plan` may have existed at the wanted time, in a lineage that is not here.
+    fn warn_of_missed(&mut self, plan: &Plan) {
+        let (When::Time(time), None) = (self.options.when, self.options.lineage) else { return };
+        let missed = fork::missed_after(&self.listing, (plan.lineage, plan.target));
+        if let Some(missed) = missed.filter(|missed| missed.began_ms() <= time.0) {
+            self.warn_once(format!(
+                "the database may have had a newer state at that time: {} has nothing of lineage {missed}, which \
+                 began at {}. Try another destination",
+                self.source.describe(),
+                show_time(UnixMillis(missed.began_ms()))
+            ));
+        }
     }
 
     /// Takes over from the previous writer, once everything else has been read, and then lists what the source has by
@@ -244,6 +263,7 @@ impl<'a> Search<'a> {
         loop {
             let error = match self.plan_once(proven).await {
                 Ok(plan) => {
+                    self.warn_of_missed(&plan);
                     self.fixed = Some((plan.lineage, plan.target));
                     let first = plan.steps.first().filter(|step| step.goes_back(&self.listing.objects));
                     self.goes_back = first.map(|step| step.object);
