@@ -42,6 +42,7 @@ pub use leader_client::{LeaderClient, Leaderless, Refusal, Reply};
 pub use placement::Placement;
 pub use receipt::Receipt;
 pub use search::{InvalidSearch, Search};
+pub use ship::LocalCopy;
 pub use sizes::AgentSizes;
 pub use status::{DatabaseState, DatabaseStatus};
 pub use which_cluster::{Verdict, WhichCluster};

@@ -48,6 +48,8 @@ pub struct Stat {
     pub modified: FileTime,
     /// When its content, its names or its permissions changed last.
     pub changed: FileTime,
+    /// When it was created, in nanoseconds since 1970; 0 if the file system or the kernel does not say.
+    pub created_ns: u64,
 }
 
 impl Stat {
@@ -71,12 +73,14 @@ impl FileTime {
 
 impl From<&fs::Metadata> for Stat {
     fn from(metadata: &fs::Metadata) -> Self {
+        let created = metadata.created().ok().and_then(|created| created.duration_since(UNIX_EPOCH).ok());
         Self {
             identity: Identity { device: metadata.dev(), inode: metadata.ino() },
             len: metadata.len(),
             links: metadata.nlink(),
             modified: FileTime(metadata.mtime(), metadata.mtime_nsec()),
             changed: FileTime(metadata.ctime(), metadata.ctime_nsec()),
+            created_ns: created.and_then(|created| created.as_nanos().try_into().ok()).unwrap_or(0),
         }
     }
 }

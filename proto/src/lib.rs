@@ -4,6 +4,7 @@
 pub mod checksum;
 pub mod cluster_uuid;
 pub mod database_name;
+pub mod file_note;
 pub mod handover;
 pub mod hash_list;
 pub mod object_name;

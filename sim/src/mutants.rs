@@ -200,6 +200,16 @@ pub const MUTANTS: &[Mutant] = &[
         "An old copy from another host does not become the newest state",
     ),
     mutant(
+        "snapshot-taken-for-its-disk",
+        "The leader follows an old snapshot of a disk on another host while the agent of the original is away.",
+        "An old copy from another host does not become the newest state",
+    ),
+    mutant(
+        "stale-copy-followed-after-loss",
+        "After the loss of a cluster, the next one follows a snapshot that is older than what the destinations have.",
+        "An old copy from another host does not become the newest state",
+    ),
+    mutant(
         "duplicate-followed-after-loss",
         "After the loss of a cluster, the next one takes a file that was left behind for its duplicate, which went on.",
         "An old copy from another host does not become the newest state",

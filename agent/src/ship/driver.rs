@@ -19,10 +19,10 @@ use seawall_proto::v1::Head;
 use super::cluster::Cluster;
 use super::config::DriverConfig;
 use super::end::{End, Suspended, end_of};
-use super::other_copy::{self, IdentifiedFile, identify};
+use super::local_copy::{LocalCopy, note_claim};
 use super::session::{Claim, QUARANTINED, SCRUB_EVERY, Session};
 use super::shared::Shared;
-use super::source::{Source, StartFailed, position_of};
+use super::source::{NO_HEAD, Source, StartFailed, position_of};
 use super::waiting::Waiting;
 use crate::SyncError;
 use crate::capture::{Capture, CaptureError, OpenError, SuspendedCapture};
@@ -56,7 +56,7 @@ pub(crate) struct Driver {
     /// The pause between two checks of a copy that is not followed: each check reads all of it.
     refusals: Backoff,
     /// The file as it was when the cluster last said that it follows another one.
-    superseded: Option<IdentifiedFile>,
+    superseded: Option<LocalCopy>,
     /// Set while nobody has the database open.
     suspended: Option<Box<Suspended>>,
 }
@@ -227,8 +227,8 @@ impl Driver {
         if head.lineage == 0 {
             return Err(End::Unusable("the cluster granted the claim without a lineage".to_owned()));
         }
-        let (path, copy, lineage) = (self.config.path.clone(), granted.copy, head.lineage);
-        let noted = task::blocking(move || other_copy::note(&path, copy, lineage)).await;
+        let (path, label, grant) = (self.config.path.clone(), self.config.label.clone(), granted.clone());
+        let noted = task::blocking(move || note_claim(&path, &label, &grant)).await;
         noted.map_err(|error| End::Unusable(error.to_string()))?;
         let page_size = PageSize::new(head.page_size).ok().filter(|size| *size == capture.page_size());
         // Wrong copies are no base for a comparison: everything is shipped.
@@ -291,26 +291,19 @@ impl Driver {
 
     /// The checksum of the database's content. This reads all of it.
     async fn checksum(&self, capture: Capture) -> Result<Checksum, End> {
-        // Read as if everything had to be shipped, but nothing is.
-        let nothing = Head { lineage: 1, ..Head::default() };
-        let (mut source, _) = self.start(capture, &nothing, None).await?;
-        let reading = task::blocking(move || {
-            while source.resyncing() {
-                source.step()?;
-            }
-            Ok(source.checksum())
-        });
+        let (source, _) = self.start(capture, &NO_HEAD, None).await?;
+        let reading = task::blocking(move || source.checksum_of_all());
         reading.await.map_err(|error| End::Unusable(error.to_string()))?.map_err(end_of)
     }
 
     /// Opens the database, unless an application uses it in a way that cannot be followed, and finds out which file it
     /// is.
-    async fn open(&self) -> Result<(Capture, IdentifiedFile), End> {
-        let (path, root) = (self.config.path.clone(), self.config.root.clone());
+    async fn open(&self) -> Result<(Capture, LocalCopy), End> {
+        let (path, root, label) = (self.config.path.clone(), self.config.root.clone(), self.config.label.clone());
         let clock = Arc::clone(self.cluster.clock());
         let opening = task::blocking(move || {
             let mut capture = Capture::open_below(root, &path, clock)?;
-            Ok::<_, OpenError>((capture.check_wal(), capture, identify(&path)))
+            Ok::<_, OpenError>((capture.check_wal(), capture, LocalCopy::at(&path, &label)))
         });
         let opened = opening.await.map_err(|error| End::Unusable(error.to_string()))?;
         let (mut checked, mut capture, file) = opened.map_err(|error| end_of(CaptureError::Unusable(error)))?;

@@ -92,6 +92,8 @@ pub(super) struct Session<'a> {
     warned: bool,
     /// When something was last committed during this claim, apart from what it started with.
     used: Option<Instant>,
+    /// The time of the last commit for which the file's note was checked.
+    noted_ms: Option<i64>,
 }
 
 enum Event {
@@ -138,6 +140,7 @@ impl<'a> Session<'a> {
             scrub_next: None,
             warned: false,
             used: None,
+            noted_ms: None,
         }
     }
 
@@ -202,6 +205,9 @@ impl<'a> Session<'a> {
     async fn take_in(&mut self, step: Step) -> Result<(), End> {
         for piece in step.pieces {
             let ends = piece.end.is_some();
+            if let Some(end) = &piece.end {
+                self.keep_note_current(end.summary.last_commit_time_ms).await?;
+            }
             for part in self.outbox.add(piece) {
                 self.count_bytes(part.payload.len());
                 self.send(part).await?;

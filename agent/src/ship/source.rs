@@ -149,6 +149,10 @@ pub(super) struct Source {
     step_bytes: usize,
 }
 
+/// The head of a database of which nothing was shipped.
+pub(super) const NO_HEAD: Head =
+    Head { lineage: 1, txid: 0, checksum: 0, page_size: 0, page_count: 0, commit_time_ms: 0, wal: None };
+
 /// Comparing a database takes at least this many steps: its pages are hashed, then those that differ are shipped, then
 /// those that have changed meanwhile.
 const RESYNC_STEPS: usize = 3;
@@ -234,9 +238,20 @@ impl Source {
         Self { capture, resync, must_reattach: false, end: None, waited_for: 0, writer, step_bytes }
     }
 
-    /// The checksum of the last transaction captured.
-    pub(super) fn checksum(&self) -> Checksum {
-        self.writer.checksum
+    /// The checksum of a database that was started from [`NO_HEAD`]. It is read as if all of it had to be shipped.
+    ///
+    /// # Errors
+    /// [`CaptureError`].
+    pub(super) fn checksum_of_all(mut self) -> Result<Checksum, CaptureError> {
+        while self.resyncing() {
+            self.step()?;
+        }
+        Ok(self.writer.checksum)
+    }
+
+    /// See [`Capture::change_attributes`].
+    pub(super) fn change_attributes(&mut self, change: impl FnOnce()) {
+        self.capture.change_attributes(change);
     }
 
     /// Whether the comparison is still running.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig, Placement, Search};
+use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig, Databases, Placement, Search};
 use seawall_host::net::Server;
 use seawall_host::process;
 use seawall_proto::database_name::DatabaseName;
@@ -102,6 +102,10 @@ impl RunningAgent {
             None => None,
         };
         Ok(Self { agent, take_over, client, _http: http })
+    }
+
+    pub(super) fn databases(&self) -> &Databases {
+        self.agent.databases()
     }
 
     /// Ships the databases of another configuration from now on, and no others.

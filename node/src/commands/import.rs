@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use seawall_destination::{Destination, open_to_read, process_environment};
 use seawall_host::disk;
 use seawall_proto::position::Txid;
-use seawall_server::restore::{LocationUrl, SourceUrl, known_as, note, show_time};
+use seawall_server::restore::{LocationUrl, SourceUrl, is_known, note, show_time};
 use serde::Serialize;
 
 use super::destination_args::DestinationArgs;
@@ -56,7 +56,7 @@ impl ImportArgs {
         progress.end();
         let imported = imported.map_err(|error| CommandError::failure(error.to_string()))?;
         if let Some(file) = &self.continued_by {
-            let noted = note(file, 0, imported.newest).await;
+            let noted = note(file, imported.newest).await;
             noted.map_err(|error| {
                 let file = file.display();
                 CommandError::failure(format!(
@@ -96,7 +96,7 @@ async fn check_unfollowed(file: &Path) -> Result<(), CommandError> {
     if !disk::exists(file).await.map_err(|error| refused(&error.to_string()))? {
         return Err(refused("the file does not exist"));
     }
-    if known_as(file).await != 0 {
+    if is_known(file).await {
         return Err(refused(
             "a cluster already follows this database: import before its agent starts, or omit this option",
         ));

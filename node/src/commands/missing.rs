@@ -37,13 +37,14 @@ const HEADER_BYTES: usize = 108;
 /// Restores every missing database that has a backup, to its newest state. On a single machine, a deleted database that
 /// only a pattern would find stays deleted, unless its whole directory is gone. `identities` decrypt backups.
 ///
-/// Fails before it restores anything if a file is out of date, unless its database is in `new_lineage`.
+/// Fails before it restores anything if a file is out of date, unless its database is in `new_lineage`. Returns
+/// what [`refuse_left_behind`] returns.
 pub(super) async fn restore_missing(
     config: &RunConfig,
     node: &Node,
     identities: Option<Identities>,
     new_lineage: &[DatabaseName],
-) -> Result<(), CommandError> {
+) -> Result<Vec<DatabaseName>, CommandError> {
     let nodes = config.agent.cluster.clone();
     let client = Client::open(&config.agent.client).await?;
     let mut locations = vec![BackupLocation::Cluster { nodes, options: client.options(), allow_stale: false }];
@@ -59,7 +60,7 @@ pub(super) async fn restore_missing(
         wanted.extend(found_before(config, node.replica(), is_known, &locations, &mut patience).await?);
     }
     let unchosen = wanted.iter().filter(|database| !new_lineage.contains(&database.name));
-    refuse_left_behind(node, unchosen, async || !has_others || is_current().await).await?;
+    let known_by_content = refuse_left_behind(node, unchosen, async || !has_others || is_current().await).await?;
     patience = patience.min(RESPONSE_TIMEOUT);
     let successor = node.successor();
     for DatabaseConfig { path, name } in &wanted {
@@ -90,7 +91,7 @@ pub(super) async fn restore_missing(
             }
         }
     }
-    Ok(())
+    Ok(known_by_content)
 }
 
 /// The file that `path` leads to, which may be missing.

@@ -5,19 +5,18 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use prost::Message;
-use seawall_agent::label_of;
+use seawall_agent::{DatabaseState, DatabaseStatus, Databases, LocalCopy, label_of};
+use seawall_host::task;
 use seawall_host::time::{self, Instant};
-use seawall_host::{local, task};
-use seawall_proto::FILE_NOTE;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Lineage, Txid};
-use seawall_proto::v1::{FileId, FileNote};
+use seawall_proto::v1::ClaimRequest;
 use seawall_replica::consensus::Replica;
 use seawall_replica::state::DatabaseView;
 use seawall_server::fanout::{CopyStatus, FollowedCopy};
 use seawall_server::node::Node;
 use seawall_server::restore::SearchScope;
+use seawall_server::service::ingest::may_follow;
 
 use super::ask::ask;
 use super::error::CommandError;
@@ -28,6 +27,9 @@ use crate::config::{DatabaseConfig, RunConfig};
 const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long destinations may take in all to say which files are out of date.
 const ASK_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the agent may take to read and claim the files that were read before.
+const CLAIM_TIMEOUT: Duration = Duration::from_mins(5);
+const CLAIM_POLL: Duration = Duration::from_millis(20);
 const LOOKS_AT_ONCE: usize = 16;
 /// How many outdated files a message names.
 const NAMED: usize = 10;
@@ -69,25 +71,38 @@ fn out_of_date(config: &RunConfig, name: &DatabaseName, by: &str) -> CommandErro
 
 /// Fails if the history of one of `databases` has gone on from the file that is here, as when a machine comes back after
 /// its application has moved. If the cluster does not know a database, or this node lags, destinations are asked.
+///
+/// Returns the databases that only their content speaks for: see [`wait_for_claims`].
 pub(super) async fn refuse_left_behind(
     node: &Node,
     databases: impl Iterator<Item = &DatabaseConfig>,
     is_current: impl AsyncFn() -> bool,
-) -> Result<(), CommandError> {
+) -> Result<Vec<DatabaseName>, CommandError> {
     let (destinations, deadline) = (&node.destinations().list(), Instant::now() + ASK_TIMEOUT);
-    let status = async |DatabaseConfig { path, name }: &DatabaseConfig| {
-        let Some((followed, inode)) = followed_as(path).await else { return CopyStatus::Current };
+    let judge = async |name: &DatabaseName, claim: &ClaimRequest| {
+        let Some(followed) = FollowedCopy::of(claim) else { return CopyStatus::Current };
         match (is_current().await, node.replica().database(name)) {
-            (true, Some(view)) => status_in(view, followed, inode, path),
-            _ => {
-                let status = time::timeout_at(deadline, followed.status(destinations, name, &label_of(path))).await;
-                status.unwrap_or(CopyStatus::Unknown)
-            }
+            (true, Some(view)) if view.head.txid > 0 => status_in(node.replica(), name, view, claim),
+            (true, Some(view)) if view.agent_label == claim.agent_label => CopyStatus::Current,
+            // They have just answered, and reading the file may have taken long.
+            _ if claim.checksum.is_some() => followed.status(destinations, name).await,
+            _ => time::timeout_at(deadline, followed.status(destinations, name)).await.unwrap_or(CopyStatus::Unknown),
         }
     };
-    let statuses = stream::iter(databases).map(async |database| (status(database).await, database));
-    let (mut statuses, mut outdated, mut unknown) = (pin!(statuses.buffered(LOOKS_AT_ONCE)), Vec::new(), None);
-    while let Some((status, DatabaseConfig { path, name })) = statuses.next().await {
+    // Like the agent, this reads a file only if nothing else speaks for it.
+    let status = async |DatabaseConfig { path, name }: &DatabaseConfig| {
+        let Some(claim) = claim_for(path).await else { return (CopyStatus::Current, false) };
+        match judge(name, &claim).await {
+            CopyStatus::Superseded(_) if let checksum @ Some(_) = checksum_of(path).await => {
+                (judge(name, &ClaimRequest { checksum, ..claim }).await, true)
+            }
+            status => (status, false),
+        }
+    };
+    let mut statuses = pin!(stream::iter(databases).map(async |it| (status(it).await, it)).buffered(LOOKS_AT_ONCE));
+    let (mut outdated, mut read, mut unknown) = (Vec::new(), Vec::new(), None);
+    while let Some(((status, was_read), DatabaseConfig { path, name })) = statuses.next().await {
+        read.extend(was_read.then(|| name.clone()));
         match status {
             CopyStatus::Superseded(label) => {
                 let label = if label.is_empty() { "another file" } else { &label };
@@ -99,7 +114,7 @@ pub(super) async fn refuse_left_behind(
     }
     if outdated.is_empty() {
         unknown.inspect(|name| warn_of_doubt(name, "no destination answers in time"));
-        return Ok(());
+        return Ok(read);
     }
     let more = outdated.len().saturating_sub(NAMED);
     outdated.truncate(NAMED);
@@ -112,24 +127,46 @@ pub(super) async fn refuse_left_behind(
     )))
 }
 
-/// What the cluster says about the copy at `path`.
-fn status_in(view: DatabaseView, followed: FollowedCopy, inode: u64, path: &Path) -> CopyStatus {
-    let is_here = view.agent_label == label_of(path);
-    let is_known =
-        |file: FileId| file.copy == followed.copy || (file.former_copy, file.inode) == (followed.copy, inode);
-    if is_here || view.file.is_none_or(is_known) || view.displaced_copy == followed.copy {
+/// Waits until the agent has claimed these databases, or was refused. It compares their content too, so the application
+/// must not write before that.
+pub(super) async fn wait_for_claims(databases: &Databases, names: &[DatabaseName]) {
+    let deadline = Instant::now() + CLAIM_TIMEOUT;
+    for name in names {
+        let is_decided = |status: DatabaseStatus| status.epoch.0 > 0 || status.state == DatabaseState::Refused;
+        while !databases.get(name).is_some_and(|database| is_decided(database.status())) {
+            if Instant::now() >= deadline {
+                return warn_of_doubt(name, "the cluster has not accepted this file yet");
+            }
+            time::sleep(CLAIM_POLL).await;
+        }
+    }
+}
+
+/// What the cluster would say to this claim.
+fn status_in(replica: &Replica, name: &DatabaseName, view: DatabaseView, claim: &ClaimRequest) -> CopyStatus {
+    // The application has moved away from such a file, even if it has not written anything since.
+    let is_left_behind = claim.moved.is_none() && view.agent_label != claim.agent_label;
+    let claim = ClaimRequest { checksum: claim.checksum.filter(|_| !is_left_behind), ..claim.clone() };
+    if may_follow(replica, name, &view, &claim, false) {
         CopyStatus::Current
     } else {
         CopyStatus::Superseded(view.agent_label)
     }
 }
 
-/// The file at `path` and its inode, if a cluster has followed it.
-async fn followed_as(path: &Path) -> Option<(FollowedCopy, u64)> {
+/// What the agent will say about the file at `path`.
+async fn claim_for(path: &Path) -> Option<ClaimRequest> {
+    let (path, agent_label) = (path.to_owned(), label_of(path));
+    let look = move || {
+        let claim = LocalCopy::at(&path, &agent_label).claim();
+        ClaimRequest { agent_label, ..claim }
+    };
+    task::blocking(look).await.ok()
+}
+
+async fn checksum_of(path: &Path) -> Option<u64> {
     let path = path.to_owned();
-    let look = move || Some((local::attribute(&path, FILE_NOTE)?, local::stat(&path).ok()??));
-    let (note, stat) = task::blocking(look).await.ok()??;
-    Some((FollowedCopy::of(FileNote::decode(&*note).ok()?)?, stat.identity.inode))
+    Some(task::blocking(move || LocalCopy::checksum(&path)).await.ok()??.0)
 }
 
 fn warn_of_doubt(database: &DatabaseName, cause: &str) {

@@ -24,7 +24,7 @@ use super::error::CommandError;
 use super::launch::LaunchArgs;
 use super::missing::restore_missing;
 use super::node;
-use super::outdated::refuse_replaced;
+use super::outdated::{refuse_replaced, wait_for_claims};
 use crate::config::{JoinError, Machines, NodeConfig, RunConfig, fixed, process_environment};
 use crate::live_settings::LiveSettings;
 use crate::reload::reload_during;
@@ -190,19 +190,21 @@ async fn start(
     // Nobody else has the data of a single machine, but the database files and the destinations are enough to go on.
     let is_alone = config.machines.is_none();
     let node = node::start(config.node.clone(), file, NodeSizes::small(), is_alone).await?;
+    let mut known_by_content = Vec::new();
     if has_application {
         // This machine's data may be newer than what is at the destinations.
         wait_for_leader(&node).await;
         if is_alone {
             refuse_replaced(config, &node).await?;
         }
-        restore_missing(config, &node, identities, &claim.new_lineage).await?;
+        known_by_content = restore_missing(config, &node, identities, &claim.new_lineage).await?;
     }
     // Nobody else can ship to a single machine: an agent that it still knows is the previous one, which has died.
     // Among several, the one that runs the application ships, provided that its copy continues the newest state.
     let take_over = is_alone || has_application || claim.take_over;
     let placement = if is_alone { Placement::SingleMachine } else { Placement::AmongMachines };
     let agent = RunningAgent::start(config.agent.clone(), take_over, &claim.new_lineage, placement).await?;
+    wait_for_claims(agent.databases(), &known_by_content).await;
     Ok((node, agent))
 }
 

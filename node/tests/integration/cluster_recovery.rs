@@ -216,8 +216,7 @@ fn databases_that_only_the_destinations_have_are_restored_through_the_new_cluste
     application::write(&database, SEED, Some(30));
     cluster.sync_until_done("app", "all", TIMEOUT);
     cluster.take_agent().kill();
-    cluster.kill_node(0);
-    fs::remove_dir_all(cluster.path("n1")).unwrap();
+    cluster.lose_nodes();
     for end in ["", "-wal", "-shm"] {
         let _ = fs::remove_file(cluster.path(&format!("app.db{end}")));
     }
@@ -241,8 +240,7 @@ fn databases_that_only_the_destinations_have_are_restored_through_the_new_cluste
 
 /// Loses the only node, and continues from the destinations. The new node is not started.
 fn lose_and_recover(cluster: &mut Cluster) {
-    cluster.kill_node(0);
-    fs::remove_dir_all(cluster.path("n1")).unwrap();
+    cluster.lose_nodes();
     stdout(&recover(cluster, 0, &["--from-destinations", "--yes"]));
 }
 

@@ -121,8 +121,7 @@ fn a_cluster_without_nodes_is_recovered_with_the_identity() {
     }
     let database = cluster.ship();
     cluster.sync_until_done("app", "all", TIMEOUT);
-    cluster.kill_node(0);
-    fs::remove_dir_all(cluster.path("n1")).unwrap();
+    cluster.lose_nodes();
     let (config, key) = (cluster.path("node1.yml").display().to_string(), cluster.path("key.txt"));
     fs::write(&key, IDENTITY).unwrap();
     let recover = ["cluster", "recover", "--from-destinations", "--yes", "--config", &config];

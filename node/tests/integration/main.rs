@@ -17,6 +17,7 @@ mod cluster_recovery;
 mod config_files;
 mod config_schema;
 mod consensus_cluster;
+mod copies;
 mod database_removal;
 mod destination_contract;
 #[cfg(feature = "remote")]

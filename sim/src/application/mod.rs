@@ -1,6 +1,7 @@
 //! Applications: random workloads on real SQLite databases, their true history, and the ways in which their machines
 //! die.
 
+pub mod copying;
 pub mod directory;
 mod files;
 pub mod history;

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use seawall_agent::DatabaseConfig;
-use seawall_host::local;
-use seawall_proto::FILE_NOTE;
 
 use super::hosts::any_host;
 use super::{draw, strike, wait};
+use crate::application::copying::Copying;
 use crate::application::machine::MachineDeath;
 use crate::application::sqlite::SourceError;
 use crate::stage::{Host, Stage};
@@ -52,12 +51,11 @@ async fn elsewhere(stage: &Stage, host: &Host) -> Result<(), SourceError> {
         return Ok(());
     }
     let path = host.application.copy_elsewhere(source)?;
-    let (alone, has_note) = draw(|random| (random.chance(0.5), random.chance(0.5)));
-    // As with `cp -a`.
-    if let Some(note) = local::attribute(source.path(), FILE_NOTE).filter(|_| has_note) {
-        let _ = local::set_attribute(&path, FILE_NOTE, &note);
-    }
-    strike(stage, "old-copy-elsewhere", || format!("`{name}`, alone: {alone}, with its note: {has_note}"));
+    let ways = [Copying::Plain, Copying::Duplicate, Copying::Snapshot];
+    let (alone, copying) = draw(|random| (random.chance(0.5), ways[random.index(ways.len())]));
+    // Not every file system has attributes.
+    let _ = copying.note(source.path(), &path);
+    strike(stage, "old-copy-elsewhere", || format!("`{name}`, alone: {alone}, {copying:?}"));
     if alone {
         host.kill_agent();
         host.kill_rival();

@@ -20,7 +20,9 @@ use super::positions::{self, PositionWatch};
 use super::retention_watch::RetentionWatch;
 use super::set_up::set_up_again;
 use super::side_by_side;
+use crate::application::copying::Copying;
 use crate::application::directory::TemporaryDirectory;
+use crate::application::source::Source;
 use crate::fault_family::FaultFamily;
 use crate::random::Stream;
 use crate::stage::{Host, SimNode, Stage};
@@ -65,6 +67,13 @@ pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
                 from_last_loss = Some(copy);
             }
         }
+        if old_copy.is_none()
+            && from_last_loss.is_none()
+            && let Some(copy) = snapshot(&stage)
+        {
+            first.fault_counts.note("snapshot-from-before-a-loss", || format!("`{}`", copy.name));
+            old_copy = Some(copy);
+        }
         legacy.take(&stage);
         lose(&stage);
         first.fault_counts.note("cluster-lost", || format!("{followers} follow it"));
@@ -84,22 +93,40 @@ pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
 /// goes on with a new one, which `keeps_number` if `cp -a` made it. Returns the application's host, whose agent is
 /// stopped, and the old file.
 fn leave_a_copy_behind(stage: &Stage, keeps_number: bool) -> Option<(&Host, DatabaseConfig)> {
-    let world = world::current();
-    let has_honest = (0..stage.cluster.buckets().len()).any(|index| !stage.is_liar(index));
-    let host = world.draw(Stream::Faults, |random| random.chance(MOVED).then(|| random.pick(&stage.hosts)))??;
-    let source = host.application.sources().first().filter(|_| has_honest)?;
-    let note = local::attribute(source.path(), FILE_NOTE)?;
-    let without_number = FileNote { copy: 0, ..FileNote::decode(&*note).ok()? }.encode_to_vec();
+    let (host, source) = any_source(stage)?;
+    let note = FileNote::from_attribute(local::attribute(source.path(), FILE_NOTE));
     host.kill_agent();
     host.kill_rival();
+    let old = copy_of(stage, host, source, Copying::LeftBehind)?;
+    let note = FileNote { copy: if keeps_number { note.copy } else { 0 }, ..note };
+    let noted = local::set_attribute(source.path(), FILE_NOTE, &note.encode_to_vec());
+    must_work(noted).map(|()| (host, old))
+}
+
+/// Sometimes gives another host an old snapshot of a database that stays where it is.
+fn snapshot(stage: &Stage) -> Option<DatabaseConfig> {
+    let (host, source) = any_source(stage)?;
+    copy_of(stage, host, source, Copying::Snapshot)
+}
+
+/// Sometimes a database with a note, if a destination will tell the truth about it.
+fn any_source(stage: &Stage) -> Option<(&Host, &Source)> {
+    let has_honest = (0..stage.cluster.buckets().len()).any(|index| !stage.is_liar(index));
+    let host =
+        world::current().draw(Stream::Faults, |random| random.chance(MOVED).then(|| random.pick(&stage.hosts)))??;
+    let source = host.application.sources().first().filter(|_| has_honest)?;
+    local::attribute(source.path(), FILE_NOTE).map(|_| (&**host, &**source))
+}
+
+fn copy_of(stage: &Stage, host: &Host, source: &Source, copying: Copying) -> Option<DatabaseConfig> {
     stage.foreign_host.kill_agent();
-    let moved = host.application.copy_elsewhere(source).map_err(io::Error::other).and_then(|path| {
-        local::set_attribute(&path, FILE_NOTE, &note)?;
-        local::set_attribute(source.path(), FILE_NOTE, if keeps_number { &note } else { &without_number })
-            .map(|()| path)
-    });
-    let path = moved.map_err(|error| world.violate("the simulator can copy a database", error.to_string())).ok()?;
-    Some((host, DatabaseConfig { path, name: source.name().clone(), take_over: false, new_lineage: false }))
+    let path = must_work(host.application.copy_elsewhere(source).map_err(io::Error::other))?;
+    must_work(copying.note(source.path(), &path))?;
+    Some(DatabaseConfig { path, name: source.name().clone(), take_over: false, new_lineage: false })
+}
+
+fn must_work<T>(outcome: io::Result<T>) -> Option<T> {
+    outcome.map_err(|error| world::current().violate("the simulator can copy a database", error.to_string())).ok()
 }
 
 /// Destroys the whole cluster, and stops everything that ships to it.

@@ -68,6 +68,18 @@ impl Capture {
         Ok(())
     }
 
+    /// Lets `change` set attributes of the database file. That alters its change time, which must not pass for a sign
+    /// that somebody has replaced it.
+    pub(crate) fn change_attributes(&mut self, change: impl FnOnce()) {
+        let intact = self.stamp.filter(|stamp| self.database_stat().is_ok_and(|now| stamp.matches(&now)));
+        change();
+        if let (Some(stamp), Ok(stat)) = (intact, self.database_stat())
+            && stamp.may_match(&stat)
+        {
+            self.stamp = Some(FileStamp { stat, ..stamp });
+        }
+    }
+
     /// Whether the database file certainly holds everything captured, and nothing else.
     pub(super) fn is_unchanged(&self) -> Result<bool, CaptureError> {
         let now = self.database_stat()?;

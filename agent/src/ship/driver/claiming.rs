@@ -13,7 +13,8 @@ use seawall_proto::v1::{ClaimRequest, Head};
 use super::Driver;
 use crate::ship::cluster_error::ClusterError;
 use crate::ship::end::End;
-use crate::ship::other_copy::{self, IdentifiedFile};
+use crate::ship::local_copy::LocalCopy;
+use crate::ship::other_copy;
 use crate::status::DatabaseState;
 
 /// The pause between attempts to claim.
@@ -22,25 +23,19 @@ const CLAIM_PAUSE: Duration = Duration::from_secs(1);
 impl Driver {
     /// Claims the database, however long that takes. `checksum` is that of its content. Returns `None` if the cluster
     /// needs it.
-    pub(super) async fn claim(
-        &mut self,
-        (file, noted): IdentifiedFile,
-        checksum: Option<Checksum>,
-    ) -> Result<Option<Granted>, End> {
+    pub(super) async fn claim(&mut self, file: LocalCopy, checksum: Option<Checksum>) -> Result<Option<Granted>, End> {
         let before = self.shared.status().epoch;
         let mut request = ClaimRequest {
-            file,
-            noted,
             checksum: checksum.map(|checksum| checksum.0),
             new_lineage: self.new_lineage,
             database: self.config.name.to_string(),
             agent_id: self.config.agent_id,
             agent_label: self.config.label.clone(),
             take_over: self.take_over,
-            is_superseded: false,
+            ..file.claim()
         };
         loop {
-            request.is_superseded = self.superseded == Some((file, noted));
+            request.is_superseded = self.superseded == Some(file);
             let problem = match self.cluster.claim(&request).await {
                 Ok(Outcome::Granted(granted)) => {
                     (self.take_over, self.new_lineage) = (false, false);
@@ -52,7 +47,7 @@ impl Driver {
                 Ok(Outcome::OtherCopy(_)) if checksum.is_none() => return Ok(None),
                 Ok(Outcome::OtherCopy(other)) => {
                     sometimes("copy refused that does not continue the newest state");
-                    self.note_superseded((file, noted));
+                    self.note_superseded(file);
                     self.set(DatabaseState::Refused, other_copy::describe(&self.config.name, &other));
                     self.shared.end_turn();
                     time::sleep(random::jitter(self.refusals.next_wait())).await;
@@ -67,7 +62,7 @@ impl Driver {
                 Ok(Outcome::Held(held)) => {
                     // An agent with the same label is the previous one here, which has died.
                     if held.agent_label != self.config.label && !held.is_provisional {
-                        self.note_superseded((file, noted));
+                        self.note_superseded(file);
                     }
                     self.shared.end_turn();
                     format!(
@@ -90,7 +85,7 @@ impl Driver {
     }
 
     /// Remembers that the cluster follows another file than this one, unless it may be the wrong cluster.
-    fn note_superseded(&mut self, file: IdentifiedFile) {
+    fn note_superseded(&mut self, file: LocalCopy) {
         if !self.cluster.is_provisional() {
             self.superseded = Some(file);
         }

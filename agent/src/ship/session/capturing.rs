@@ -8,11 +8,13 @@ use parking_lot::Mutex;
 use seawall_host::task::OwnedTask;
 use seawall_host::time::Instant;
 use seawall_host::{task, time};
+use seawall_proto::file_note::RENEW_AFTER_MS;
 use seawall_proto::position::PageNumber;
 
 use super::{End, SLOW_POLL, Session};
 use crate::capture::CaptureError;
 use crate::ship::end::end_of;
+use crate::ship::local_copy::renew_note;
 use crate::ship::source::{HoldOutcome, Source, Step};
 
 /// How often the whole database is compared with what was captured.
@@ -86,6 +88,16 @@ impl Session<'_> {
             return source.quick_step().map_err(end_of);
         }
         with(&self.source, Source::step).await?.map_err(end_of)
+    }
+
+    /// Keeps the time in the file's note close to that of a commit that is about to be shipped.
+    pub(super) async fn keep_note_current(&mut self, commit_time_ms: i64) -> Result<(), End> {
+        if self.noted_ms.is_some_and(|noted_ms| commit_time_ms.saturating_sub(noted_ms) < RENEW_AFTER_MS) {
+            return Ok(());
+        }
+        self.noted_ms = Some(commit_time_ms);
+        let path = self.config.path.clone();
+        with(&self.source, move |source| source.change_attributes(|| renew_note(&path, commit_time_ms))).await
     }
 
     /// The size of the database now, in bytes; `None` if it cannot be told at the moment.

@@ -35,6 +35,7 @@ mod supervisor;
 mod sweep;
 mod upload;
 mod upload_limits;
+mod uploaded;
 mod uploader;
 mod uploader_context;
 

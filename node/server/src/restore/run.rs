@@ -1,18 +1,13 @@
 //! A restore from beginning to end.
 
-use std::io;
-use std::path::Path;
-
 use futures::future::{BoxFuture, Either, select};
-use prost::Message;
 use seawall_host::time::Instant;
-use seawall_host::{disk, local, process, task};
-use seawall_proto::position::Position;
-use seawall_proto::{FILE_NOTE, v1};
+use seawall_host::{disk, process};
 
 use super::assemble::Assembly;
 use super::error::RestoreError;
 use super::estimate::estimate;
+use super::file_note::{read_note, write_note};
 use super::follow::Notes;
 use super::options::RestoreOptions;
 use super::outcome::{Outcome, PlannedObject, Progress, Restored};
@@ -42,30 +37,6 @@ pub(super) fn restore_copy<'a>(
     notes: &'a Notes,
 ) -> BoxFuture<'a, Result<Outcome, RestoreError>> {
     Box::pin(carry_out(source, options, progress, Some(notes)))
-}
-
-/// The number under which a cluster knows the file at `output`; 0 if none does.
-pub async fn known_as(output: &Path) -> u64 {
-    let output = output.to_owned();
-    let note = task::blocking(move || local::attribute(&output, FILE_NOTE)).await.ok().flatten();
-    note.and_then(|note| v1::FileNote::decode(&*note).ok()).map_or(0, |note| note.copy)
-}
-
-/// Notes in a restored file, as an attribute, which state it has, so that a cluster can continue from there, and its
-/// number `copy` if it replaced a file with one. Without attributes, the cluster compares the content.
-///
-/// # Errors
-/// The file system has no attributes, or the file must not be changed.
-pub async fn note(output: &Path, copy: u64, state: Position) -> io::Result<()> {
-    write_note(output, copy, state, false).await
-}
-
-async fn write_note(output: &Path, copy: u64, state: Position, fenced: bool) -> io::Result<()> {
-    let Position { lineage, txid, checksum } = state;
-    let state = Some(v1::State { lineage: lineage.0, txid: txid.0, checksum: checksum.0, fenced });
-    let note = v1::FileNote { copy, state, stopped_at: 0 }.encode_to_vec();
-    let output = output.to_owned();
-    task::blocking(move || local::set_attribute(&output, FILE_NOTE, &note)).await.map_err(io::Error::other)?
 }
 
 async fn carry_out(
@@ -120,7 +91,7 @@ async fn carry_out(
         (filled, _) => filled,
     };
     // Not interruptible: between removing old sidecars and the rename there is no way back.
-    let replaced = known_as(&options.output).await;
+    let replaced = read_note(&options.output).await;
     let published = match filled {
         Ok(restored) => target.publish().await.map(|()| restored).map_err(RestoreError::from),
         Err(error) => Err(error),

@@ -39,6 +39,7 @@ use seawall_replica::store::image::ImageStore;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::claim::{Holder, Situation};
+pub use self::copies::may_follow;
 use self::copies::{displaced_by, is_same_file, numbered};
 pub(crate) use self::receipt::receipt;
 use self::receipt::{invalid, not_leader};
@@ -170,7 +171,7 @@ impl Shared {
                 let admitted = self.quotas.admit_new(&database);
                 admitted.map_err(|error| Status::resource_exhausted(error.to_string()))?;
             }
-            Some(view) if !self.may_follow(&database, &view, &request, is_shipping) => {
+            Some(view) if !may_follow(&self.replica, &database, &view, &request, is_shipping) => {
                 return Ok(Outcome::OtherCopy(self.other_copy(&database, view, request.checksum).await?));
             }
             Some(_) => {}

@@ -326,6 +326,14 @@ impl Cluster {
         self.nodes[index].take().unwrap().kill();
     }
 
+    /// Kills every node, and deletes its data.
+    pub fn lose_nodes(&mut self) {
+        for index in 0..self.nodes.len() {
+            self.kill_node(index);
+            fs::remove_dir_all(self.path(&format!("n{}", index + 1))).unwrap();
+        }
+    }
+
     pub fn node(&self, index: usize) -> &Process {
         self.nodes[index].as_ref().unwrap()
     }

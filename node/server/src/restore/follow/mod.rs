@@ -21,9 +21,10 @@ use self::notes::Noted;
 pub(super) use self::notes::Notes;
 use self::once_logger::OnceLogger;
 use super::error::RestoreError;
+use super::file_note::{is_known, note};
 use super::options::RestoreOptions;
 use super::outcome::{Outcome, Progress};
-use super::run::{known_as, note, restore_copy};
+use super::run::restore_copy;
 use super::search::Search;
 use super::show_time;
 use super::source::RestoreSource;
@@ -144,7 +145,7 @@ impl Follower<'_> {
         let copy = match &mut self.copy {
             Some(copy) => copy,
             None => {
-                if known_as(path).await != 0 {
+                if is_known(path).await {
                     return Err(TargetError::Shipped(path.display().to_string()).into());
                 }
                 let opened = LiveCopy::open(path, self.notes).await;
@@ -194,7 +195,7 @@ impl Follower<'_> {
         let Some(copy) = &mut self.copy else { return };
         copy.close().await;
         if let Some(shown) = copy.shown() {
-            let _ = note(&self.options.output, 0, shown.position).await;
+            let _ = note(&self.options.output, shown.position).await;
         }
     }
 }

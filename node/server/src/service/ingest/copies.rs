@@ -9,62 +9,77 @@ use seawall_proto::position::{Lineage, Txid};
 use seawall_proto::v1;
 use seawall_proto::v1::claim_response::OtherCopy;
 use seawall_replica::consensus::Replica;
-use seawall_replica::state::{DatabaseView, SegmentRecord};
+use seawall_replica::state::DatabaseView;
 use tonic::Status;
 
 use super::Shared;
 use crate::fanout::{CopyStatus, FollowedCopy};
+use crate::last_change::LastChange;
 
 /// Records to read at a time in search of a state.
 const RECORDS_AT_A_TIME: usize = 1000;
 /// Records to read at most.
 const MAX_RECORDS: usize = 100_000;
 
-/// Whether the cluster may follow the claimed copy. It may if this is the copy that it has followed so far, whatever
-/// happened to it. Another copy must have the newest state, or must have been restored from it (`is_noted`).
-///
-/// Some programs copy a file with its number. Such a duplicate counts as the original only if it was made after the
-/// original's agent had stopped at the newest state, and that agent has not come back: it neither `is_shipping`, nor has
-/// kept the duplicate waiting.
-fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_noted: bool, is_shipping: bool) -> bool {
+/// Whether the cluster of `replica` may follow the copy of `database` that `claim` is about. `is_shipping` says whether
+/// another agent is connected.
+pub fn may_follow(
+    replica: &Replica,
+    database: &DatabaseName,
+    view: &DatabaseView,
+    claim: &v1::ClaimRequest,
+    is_shipping: bool,
+) -> bool {
+    let record_after = |txid| replica.segments(database, Lineage(view.head.lineage), txid, 1).pop();
+    is_acceptable(view, LastChange::before(&view.head, record_after), claim, is_shipping)
+}
+
+/// The copy that the cluster has followed so far is acceptable, whatever happened to it. Another one must have the
+/// newest state, or must have been restored from it.
+fn is_acceptable(view: &DatabaseView, last_change: LastChange, claim: &v1::ClaimRequest, is_shipping: bool) -> bool {
+    let is_newest = |noted: v1::State| {
+        noted.lineage == view.head.lineage && (last_change.txid.0.max(1)..=view.head.txid).contains(&noted.txid)
+    };
     view.head.txid == 0
         || claim.new_lineage
         || mutant("old-copy-followed")
         // The application has replaced the file while the agent was running.
-        || view.agent_id == claim.agent_id
+        || view.agent_id == claim.agent_id && view.agent_id != 0
         || claim.checksum == Some(view.head.checksum)
-        || is_noted
+        || claim.noted.is_some_and(is_newest)
         || claim.file.is_some_and(|file| file.copy != 0 && file.copy == view.displaced_copy)
-        || match (view.file, claim.file) {
-            (Some(known), Some(claimed)) => {
-                let is_place = view.agent_label == claim.agent_label && !mutant("host-known-by-its-file-alone");
-                if known.copy != 0 && claimed.copy != 0 {
-                    // A machine may be reset to a state before its file was replaced. Another machine may have the same
-                    // name.
-                    let is_machine = known.machine != 0 && known.machine == claimed.machine;
-                    let is_of_earlier = followed_copy(claim).is_some_and(|copy| copy.lineage.0 != view.head.lineage);
-                    // Some file systems have other inodes after each mount, and some containers have no machine id.
-                    let has_moved = known.inode != claimed.inode && !(is_place && known.machine == claimed.machine);
-                    let is_fresh = claimed.stopped_at == view.head.txid && !claim.is_superseded
-                        || followed_copy(claim).is_none()
-                        || mutant("stale-duplicate-taken-for-a-move");
-                    let may_be_stale = has_moved && !is_fresh;
-                    let is_duplicate = may_be_stale || (is_shipping || is_of_earlier) && is_elsewhere(known, claimed);
-                    let has_number = known.copy == claimed.copy && !is_duplicate;
-                    has_number || lacks_new_number(known, claimed) || is_place && is_machine
-                } else {
-                    // Some file systems cannot store the number in the file. Then the location decides.
-                    is_place || (known.file_system, known.inode) == (claimed.file_system, claimed.inode)
-                }
-            }
-            // Early agents did not say which file they ship.
-            _ => true,
-        }
+        || is_followed(view, last_change, claim, is_shipping)
 }
 
-/// The claimed file, if a cluster has followed it.
-fn followed_copy(claim: &v1::ClaimRequest) -> Option<FollowedCopy> {
-    FollowedCopy::of(v1::FileNote { copy: claim.file?.copy, state: claim.noted, stopped_at: 0 })
+/// Whether the claimed file is the one that the cluster has followed so far, or has taken its place.
+fn is_followed(view: &DatabaseView, last_change: LastChange, claim: &v1::ClaimRequest, is_shipping: bool) -> bool {
+    // Early agents did not say which file they ship.
+    let (Some(known), Some(claimed)) = (view.file, claim.file) else { return true };
+    let is_place = view.agent_label == claim.agent_label && !mutant("host-known-by-its-file-alone");
+    if known.copy == 0 || claimed.copy == 0 {
+        // Some file systems cannot store the number in the file. Then the location decides.
+        return is_place || is_same_file(view.file, claim.file);
+    }
+    // A machine may be reset to a state before its file was replaced. Another machine may have the same name.
+    if is_place && known.machine != 0 && known.machine == claimed.machine || lacks_new_number(known, claimed) {
+        return true;
+    }
+    // Duplicates and snapshots have the number too. They do not replace an original that is still in use.
+    let is_of_earlier = FollowedCopy::of(claim).is_some_and(|copy| copy.lineage.0 != view.head.lineage);
+    let has_rival = (is_shipping || is_of_earlier) && is_elsewhere(known, claimed);
+    let is_stale = |moved: v1::Move| last_change.is_missing_from(moved) || moved.is_duplicate && claim.is_superseded;
+    known.copy == claimed.copy && !has_rival && !move_of(known, claimed, claim, is_place).is_some_and(is_stale)
+}
+
+/// How the claimed file has moved from where the known one is: mostly, as its note says.
+fn move_of(known: v1::FileId, claimed: v1::FileId, claim: &v1::ClaimRequest, is_place: bool) -> Option<v1::Move> {
+    if known.boot != 0 && known.boot == claimed.boot && is_same_file(Some(known), Some(claimed)) {
+        // A new container has another host name, but a backup that was put back there has not moved.
+        return None;
+    }
+    // The original may have moved instead, or the note may be too old to name a place.
+    let is_duplicate = !is_place && known.inode != claimed.inode && FollowedCopy::of(claim).is_some();
+    claim.moved.or(is_duplicate.then(|| v1::Move { is_duplicate, ..v1::Move::default() }))
 }
 
 /// Whether the claimed file is another one than the known, or on another machine.
@@ -86,14 +101,14 @@ pub(super) fn numbered(known: Option<v1::FileId>, claimed: v1::FileId) -> v1::Fi
         Some(known) if known.copy == claimed.copy && is_elsewhere(known, claimed) => (random::u64(), claimed.copy),
         _ => (claimed.copy, 0),
     };
-    v1::FileId { copy, former_copy, stopped_at: 0, ..claimed }
+    v1::FileId { copy, former_copy, ..claimed }
 }
 
 /// The copy that may come back if `claim` is granted; 0 if there is none. An old copy that still has the newest state is
 /// followed like any other. But nobody has chosen it, and the application may go on with the one that it displaces.
 pub(super) fn displaced_by(view: &DatabaseView, claim: &v1::ClaimRequest) -> u64 {
     let (Some(known), Some(claimed)) = (view.file, claim.file) else { return 0 };
-    let was_followed = followed_copy(claim).is_some();
+    let was_followed = FollowedCopy::of(claim).is_some();
     if claim.take_over || claim.new_lineage || !was_followed || claimed.copy == view.displaced_copy {
         0
     } else if view.displaced_copy != 0 {
@@ -113,12 +128,6 @@ pub(super) fn is_same_file(known: Option<v1::FileId>, claimed: Option<v1::FileId
         (Some(known), Some(claimed)) => (known.file_system, known.inode) == (claimed.file_system, claimed.inode),
         _ => true,
     }
-}
-
-/// Whether nothing has changed since the state at `txid`, according to the records after it.
-fn is_unchanged_since(txid: Txid, head: &v1::Head, records: &[SegmentRecord]) -> bool {
-    records.iter().all(|record| record.checksum_before == record.checksum_after)
-        && records.last().map_or(txid, |record| record.last) == Txid(head.txid)
 }
 
 /// The newest segment that leads to the state with this checksum, as a head.
@@ -142,23 +151,6 @@ fn find(replica: &Replica, database: &DatabaseName, lineage: Lineage, checksum: 
 }
 
 impl Shared {
-    /// Whether the copy that `claim` is about may be followed. `is_shipping` says whether another agent is connected.
-    pub(super) fn may_follow(
-        &self,
-        database: &DatabaseName,
-        view: &DatabaseView,
-        claim: &v1::ClaimRequest,
-        is_shipping: bool,
-    ) -> bool {
-        let noted = claim.noted.filter(|noted| noted.lineage == view.head.lineage && noted.txid > 0);
-        let is_noted = noted.is_some_and(|noted| {
-            let lineage = Lineage(noted.lineage);
-            let records = self.replica.segments(database, lineage, Txid(noted.txid), RECORDS_AT_A_TIME);
-            is_unchanged_since(Txid(noted.txid), &view.head, &records)
-        });
-        may_follow(view, claim, is_noted, is_shipping)
-    }
-
     /// If this cluster has no state of the database, and the one before it followed another copy than the claimed one: the
     /// label of that copy's agent, or an empty text. Being the first to ask must not make an old copy the newest state.
     pub(super) async fn successor_before_loss(
@@ -168,14 +160,14 @@ impl Shared {
     ) -> Option<String> {
         // The right agent may have claimed the database, and been interrupted during its first transaction.
         let is_undecided = self.replica.database(database).is_none_or(|view| {
-            let is_rival = followed_copy(claim).is_some() && !is_same_file(view.file, claim.file);
+            let is_rival = FollowedCopy::of(claim).is_some() && !is_same_file(view.file, claim.file);
             view.head.txid == 0 && is_rival && !mutant("empty-lineage-open-to-old-copies")
         });
         if claim.new_lineage || mutant("old-copy-followed") || !is_undecided {
             return None;
         }
-        if let Some(copy) = followed_copy(claim).filter(|_| !mutant("handovers-ignored")) {
-            match copy.status(&self.fanout.destinations().list(), database, &claim.agent_label).await {
+        if let Some(copy) = FollowedCopy::of(claim).filter(|_| !mutant("handovers-ignored")) {
+            match copy.status(&self.fanout.destinations().list(), database).await {
                 CopyStatus::Superseded(label) => return Some(label),
                 // After a loss, this concerns all databases.
                 CopyStatus::Unknown if self.unanswered.lock().fail(false, Instant::now()) => tracing::warn!(
@@ -207,10 +199,14 @@ impl Shared {
 mod tests {
     use std::collections::BTreeMap;
 
-    use seawall_proto::checksum::Checksum;
-    use seawall_proto::position::{Epoch, PageSize};
+    use seawall_proto::position::Epoch;
 
     use super::*;
+
+    /// The newest state is txid 9, after an empty transaction.
+    fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_shipping: bool) -> bool {
+        is_acceptable(view, LastChange { txid: Txid(8), commit_time_ms: Some(100_000) }, claim, is_shipping)
+    }
 
     fn file(inode: u64, copy: u64) -> Option<v1::FileId> {
         Some(v1::FileId { file_system: 1, inode, copy, machine: 1, ..v1::FileId::default() })
@@ -241,7 +237,7 @@ mod tests {
 
     #[test]
     fn the_copy_that_was_followed_may_be_whatever_it_holds() {
-        let may_follow = |known, agent_label, file| may_follow(&view(known), &claim(agent_label, file), false, false);
+        let may_follow = |known, agent_label, file| may_follow(&view(known), &claim(agent_label, file), false);
         assert!(may_follow(7, "two:/data/app.db", file(4, 7)), "its disk was given to another host");
         assert!(may_follow(7, "one:/app.db", file(1, 8)), "its machine was put back to before the file was replaced");
         let other_machine = file(1, 8).map(|file| v1::FileId { machine: 2, ..file });
@@ -258,37 +254,36 @@ mod tests {
 
     #[test]
     fn a_file_that_was_copied_with_its_number_does_not_displace_the_original_while_that_is_shipped() {
-        let may_follow = |agent_label, file| may_follow(&view(7), &claim(agent_label, file), false, true);
+        let may_follow = |agent_label, file| may_follow(&view(7), &claim(agent_label, file), true);
         assert!(!may_follow("two:/app.db", file(4, 7)));
         assert!(may_follow("other-container:/app.db", file(1, 7)), "the same file");
         assert!(may_follow("one:/app.db", file(4, 7)), "it was put in the place of the original");
         let noted = Some(v1::State { lineage: 4, ..v1::State::default() });
         let of_earlier_lineage = v1::ClaimRequest { noted, ..claim("two:/app.db", file(4, 7)) };
-        assert!(!super::may_follow(&view(7), &of_earlier_lineage, false, false));
+        assert!(!self::may_follow(&view(7), &of_earlier_lineage, false));
         let noted = Some(v1::State { lineage: 4, txid: 3, ..v1::State::default() });
         let restored_in_place = v1::ClaimRequest { noted, ..claim("two:/app.db", file(4, 7)) };
-        assert!(super::may_follow(&view(7), &restored_in_place, false, false));
+        assert!(self::may_follow(&view(7), &restored_in_place, false));
     }
 
     #[test]
-    fn a_duplicate_is_a_move_only_if_it_was_made_after_the_last_commit_was_shipped() {
-        let may_follow = |file: Option<v1::FileId>, stopped_at| {
-            let file = file.map(|file| v1::FileId { stopped_at, ..file });
-            let noted = Some(v1::State { lineage: 5, ..v1::State::default() });
-            may_follow(&view(7), &v1::ClaimRequest { noted, ..claim("two:/app.db", file) }, false, false)
+    fn a_file_that_has_moved_must_not_be_older_than_the_last_change() {
+        let moved = |is_duplicate, stopped_at, current_at_ms| v1::ClaimRequest {
+            noted: Some(v1::State { lineage: 5, ..v1::State::default() }),
+            moved: Some(v1::Move { is_duplicate, stopped_at, current_at_ms }),
+            ..claim("two:/app.db", file(1, 7))
         };
-        assert!(may_follow(file(4, 7), 9));
-        assert!(!may_follow(file(4, 7), 8) && !may_follow(file(4, 7), 0));
-        let same_disk = file(1, 7).map(|file| v1::FileId { machine: 2, file_system: 2, ..file });
-        assert!(may_follow(same_disk, 0), "its machine died, and the disk was given to another");
-
-        let noted = Some(v1::State { lineage: 5, ..v1::State::default() });
-        let fresh = file(4, 7).map(|file| v1::FileId { stopped_at: 9, ..file });
-        let waited = v1::ClaimRequest { noted, is_superseded: true, ..claim("two:/app.db", fresh) };
-        assert!(!super::may_follow(&view(7), &waited, false, false), "the original's agent is only restarting");
-        let nameless = |inode| file(inode, 7).map(|file| v1::FileId { machine: 0, ..file });
-        let remounted = v1::ClaimRequest { noted, ..claim("one:/app.db", nameless(4)) };
-        assert!(super::may_follow(&DatabaseView { file: nameless(1), ..view(7) }, &remounted, false, false));
+        assert!(may_follow(&view(7), &moved(true, 8, 0), false));
+        assert!(!may_follow(&view(7), &moved(true, 7, 100_000), false));
+        assert!(may_follow(&view(7), &moved(false, 0, 90_000), false), "its disk has outlived its machine");
+        assert!(!may_follow(&view(7), &moved(false, 0, 0), false), "a snapshot of that disk");
+        let booted = file(1, 7).map(|file| v1::FileId { boot: 3, ..file });
+        let put_back = v1::ClaimRequest { file: booted, ..moved(false, 0, 0) };
+        assert!(may_follow(&DatabaseView { file: booted, ..view(7) }, &put_back, false), "in a new container");
+        let unaware = v1::ClaimRequest { file: file(4, 7), moved: None, ..moved(true, 0, 0) };
+        assert!(!may_follow(&view(7), &unaware, false), "a duplicate at the place that the original has left");
+        let waited = v1::ClaimRequest { is_superseded: true, ..moved(true, 9, 0) };
+        assert!(!may_follow(&view(7), &waited, false), "the original's agent is only restarting");
     }
 
     #[test]
@@ -299,8 +294,8 @@ mod tests {
         assert_ne!(known.copy, 7);
         assert_eq!(numbered(Some(known), moved.unwrap()), known);
         let view = DatabaseView { file: Some(known), ..view(7) };
-        assert!(may_follow(&view, &claim("three:/app.db", moved), false, false));
-        assert!(!may_follow(&view, &claim("three:/app.db", left_behind), false, false));
+        assert!(may_follow(&view, &claim("three:/app.db", moved), false));
+        assert!(!may_follow(&view, &claim("three:/app.db", left_behind), false));
     }
 
     #[test]
@@ -323,37 +318,20 @@ mod tests {
 
     #[test]
     fn another_copy_has_to_continue_the_newest_state() {
-        let may_follow = |view: &_, claim: &_, is_noted| may_follow(view, claim, is_noted, true);
         let other = claim("two:/app.db", file(2, 8));
-        assert!(may_follow(&view(7), &other, true));
-        assert!(may_follow(&view(7), &v1::ClaimRequest { checksum: Some(99), ..other.clone() }, false));
-        assert!(!may_follow(&view(7), &v1::ClaimRequest { checksum: Some(98), ..other.clone() }, false));
-        assert!(may_follow(&view(7), &v1::ClaimRequest { new_lineage: true, ..other.clone() }, false));
-        assert!(may_follow(&view(7), &v1::ClaimRequest { agent_id: 1, ..other.clone() }, false));
+        let restored = |lineage, txid| {
+            let noted = Some(v1::State { lineage, txid, ..v1::State::default() });
+            may_follow(&view(7), &v1::ClaimRequest { noted, ..other.clone() }, true)
+        };
+        assert_eq!([7, 8, 9, 10].map(|txid| restored(5, txid)), [false, true, true, false]);
+        assert!(!restored(4, 9));
+        assert!(may_follow(&view(7), &v1::ClaimRequest { checksum: Some(99), ..other.clone() }, true));
+        assert!(!may_follow(&view(7), &v1::ClaimRequest { checksum: Some(98), ..other.clone() }, true));
+        assert!(may_follow(&view(7), &v1::ClaimRequest { new_lineage: true, ..other.clone() }, true));
+        assert!(may_follow(&view(7), &v1::ClaimRequest { agent_id: 1, ..other.clone() }, true));
+        let released = DatabaseView { agent_id: 0, ..view(7) };
+        assert!(!may_follow(&released, &v1::ClaimRequest { agent_id: 0, ..other.clone() }, false));
         let empty = DatabaseView { head: v1::Head { lineage: 5, ..v1::Head::default() }, ..view(7) };
         assert!(may_follow(&empty, &other, false), "nothing was shipped yet");
-    }
-
-    #[test]
-    fn a_state_is_as_good_as_the_newest_if_nothing_changed_since() {
-        let record = |first, last, checksum_before, checksum_after| SegmentRecord {
-            lineage: Lineage(5),
-            epoch: Epoch(1),
-            first: Txid(first),
-            last: Txid(last),
-            checksum_before: Checksum(checksum_before),
-            checksum_after: Checksum(checksum_after),
-            commit_time_ms: 0,
-            page_size: PageSize::new(4096).unwrap(),
-            page_count: 1,
-            bytes: 100,
-            entries: vec![1],
-        };
-        let head = view(7).head;
-        assert!(is_unchanged_since(Txid(9), &head, &[]));
-        assert!(!is_unchanged_since(Txid(8), &head, &[]), "what followed is forgotten");
-        assert!(!is_unchanged_since(Txid(8), &head, &[record(9, 9, 98, 99)]));
-        assert!(is_unchanged_since(Txid(7), &head, &[record(4, 9, 99, 99)]), "empty transactions of a recovery");
-        assert!(!is_unchanged_since(Txid(6), &head, &[record(4, 7, 99, 99)]));
     }
 }

@@ -1,0 +1,103 @@
+//! Which copy of a database an agent has, and the note by which it is recognised. Everything here blocks.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use prost::Message;
+use seawall_host::local::{self, Stat};
+use seawall_proto::FILE_NOTE;
+use seawall_proto::checksum::Checksum;
+use seawall_proto::file_note::RENEW_AFTER_MS;
+use seawall_proto::position::{PageNumber, Position};
+use seawall_proto::v1::claim_response::Granted;
+use seawall_proto::v1::{ClaimRequest, FileId, FileNote, Move, State};
+
+use super::source::{NO_HEAD, Source};
+use crate::AgentSizes;
+use crate::capture::Capture;
+
+/// What tells a database's file from other copies of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LocalCopy {
+    file: Option<FileId>,
+    noted: Option<State>,
+    moved: Option<Move>,
+}
+
+impl LocalCopy {
+    /// The file at `path`, for the agent with this `label`.
+    pub fn at(path: &Path, label: &str) -> Self {
+        let note = read_note(path);
+        let (Ok(Some(stat)), Ok(file_system)) = (local::stat(path), local::file_system(path)) else {
+            return Self { file: None, noted: note.state, moved: None };
+        };
+        let (inode, copy, machine) = (stat.identity.inode, note.copy, machine());
+        let boot = local::boot_id().map_or(0, |id| hash(&id));
+        let file = Some(FileId { file_system, inode, copy, machine, boot, former_copy: 0 });
+        Self { file, noted: note.state, moved: note.moved_to(&whereabouts(&stat, label)) }
+    }
+
+    /// The part of a claim that describes the file.
+    pub fn claim(self) -> ClaimRequest {
+        ClaimRequest { file: self.file, noted: self.noted, moved: self.moved, ..ClaimRequest::default() }
+    }
+
+    /// Reads all of the database at `path`; `None` if it cannot be read now.
+    pub fn checksum(path: &Path) -> Option<Checksum> {
+        let capture = Capture::open(path, Arc::default()).ok()?;
+        let (source, _) = Source::start(capture, &NO_HEAD, None, AgentSizes::default().step_bytes).ok()?;
+        source.checksum_of_all().ok()
+    }
+}
+
+/// A note that only says which file it is, and where.
+fn whereabouts(stat: &Stat, label: &str) -> FileNote {
+    let place = hash(&[&machine().to_le_bytes(), label.as_bytes()].concat());
+    FileNote { place, inode: stat.identity.inode, created_ns: stat.created_ns, ..FileNote::default() }
+}
+
+/// Distinguishes this machine from others with the same name; 0 if it has no id. The id itself must stay on the machine
+/// (machine-id(5)).
+fn machine() -> u64 {
+    local::machine_id().map_or(0, |id| hash(&id))
+}
+
+fn hash(bytes: &[u8]) -> u64 {
+    Checksum::of_page(PageNumber(1), bytes).0
+}
+
+fn read_note(path: &Path) -> FileNote {
+    FileNote::from_attribute(local::attribute(path, FILE_NOTE))
+}
+
+/// On file systems without attributes, the location of a file has to identify it.
+fn write_note(path: &Path, note: &FileNote) {
+    let _ = local::set_attribute(path, FILE_NOTE, &note.encode_to_vec());
+}
+
+/// Records in the file at `path` that the cluster follows it from now on, through the agent with this `label`.
+pub(super) fn note_claim(path: &Path, label: &str, granted: &Granted) {
+    let Ok(Some(stat)) = local::stat(path) else { return };
+    let Some(head) = &granted.head else { return };
+    let state = Some(State { lineage: head.lineage, ..State::default() });
+    // Commit times never go back, but clocks may.
+    let (copy, current_at_ms) = (granted.copy, granted.cluster_time_ms.max(head.commit_time_ms));
+    write_note(path, &FileNote { copy, state, current_at_ms, ..whereabouts(&stat, label) });
+}
+
+/// Records in the file at `path` that it has a commit of this time, unless its note is recent.
+pub(super) fn renew_note(path: &Path, commit_time_ms: i64) {
+    let note = read_note(path);
+    if note.place != 0 && commit_time_ms.saturating_sub(note.current_at_ms) >= RENEW_AFTER_MS {
+        write_note(path, &FileNote { current_at_ms: commit_time_ms, ..note });
+    }
+}
+
+/// Records in the file at `path` that it was shipped up to `head` when the agent stopped, so that a copy made from now on
+/// can take its place.
+pub(crate) fn note_stop(path: &Path, head: Position) {
+    let note = read_note(path);
+    if note.state == Some(State { lineage: head.lineage.0, ..State::default() }) {
+        write_note(path, &FileNote { stopped_at: head.txid.0, ..note });
+    }
+}

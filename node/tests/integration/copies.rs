@@ -1,0 +1,236 @@
+//! Which copy of a database the cluster follows if there are several. With real processes.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use prost::Message;
+use seawall_host::local;
+use seawall_proto::FILE_NOTE;
+use seawall_proto::v1::FileNote;
+
+use crate::lineages::{SEED, compare};
+use crate::support::application::{self, Contents};
+use crate::support::{Cluster, seawall, seawall_in, stdout, wait_for};
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A single node that has a database with some commits, whose agent has stopped cleanly.
+fn stopped() -> (Cluster, PathBuf) {
+    let mut cluster = Cluster::new(1, "");
+    let database = cluster.ship();
+    application::write(&database, SEED, Some(5));
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.take_agent().terminate(TIMEOUT);
+    (cluster, database)
+}
+
+/// Copies a database with its note.
+fn duplicate(original: &Path, copy: PathBuf) -> PathBuf {
+    let wal = |database: &Path| PathBuf::from(format!("{}-wal", database.display()));
+    if wal(original).exists() {
+        fs::copy(wal(original), wal(&copy)).unwrap();
+    }
+    stdout(&Command::new("cp").arg("-a").args([original, &copy]).output().unwrap());
+    copy
+}
+
+fn note_of(database: &Path) -> FileNote {
+    FileNote::from_attribute(local::attribute(database, FILE_NOTE))
+}
+
+/// Starts the agent with `database` after some more commits, and checks that the cluster follows it.
+fn ship(cluster: &mut Cluster, database: &Path, commits: i64) {
+    application::write(database, SEED, Some(commits));
+    cluster.move_database(database.to_owned());
+    cluster.start_agent();
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    compare(cluster, database);
+}
+
+fn assert_refused(cluster: &mut Cluster, database: &Path) {
+    cluster.move_database(database.to_owned());
+    cluster.start_agent();
+    wait_for("the refusal", TIMEOUT, || cluster.sync("app", "quorum", "1s").unwrap_err().contains("is not shipped"));
+    cluster.take_agent().kill();
+}
+
+#[test]
+fn the_old_copy_of_a_host_that_comes_back_is_refused_until_somebody_chooses_it() {
+    let (mut cluster, first) = Cluster::shipping("");
+    application::write(&first, SEED, Some(20));
+    cluster.sync_until_done("app", "quorum", TIMEOUT);
+    let commits_then = application::read_commits(&first);
+    cluster.take_agent().kill();
+
+    // Another host takes over. Its application starts before its agent.
+    let node = format!("seawall://{}/app", cluster.addresses());
+    let second = cluster.path("second.db");
+    fs::rename(cluster.restore(&node, &[]).unwrap(), &second).unwrap();
+    application::write(&second, SEED, Some(5));
+    cluster.move_database(second.clone());
+    cluster.start_agent();
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    application::write(&second, SEED, Some(5));
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.take_agent().terminate(TIMEOUT);
+
+    // The first host comes back while the database is not being shipped.
+    cluster.move_database(first.clone());
+    cluster.start_agent();
+    let refused = " s behind";
+    wait_for("the refusal", TIMEOUT, || cluster.log_of("agent").contains(refused));
+    let error = cluster.sync("app", "quorum", "1s").unwrap_err();
+    assert!(error.contains("the newest state of `app`") && error.contains("--new-lineage app"), "{error}");
+    compare(&cluster, &second);
+    cluster.take_agent().terminate(TIMEOUT);
+
+    // Its operator wants exactly this copy. The other host's history remains available.
+    let newest = stdout(&seawall(["history", &node]));
+    let txid = newest.lines().find_map(|line| line.split_once("the newest state is @")).unwrap().1.split('/').nth(1);
+    cluster.start_agent_with(&["--new-lineage", "app"]);
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    compare(&cluster, &first);
+    assert_eq!(application::read_commits(&first), commits_then);
+    let other = cluster.restore(&node, &["--txid", txid.unwrap()]).unwrap();
+    let expected = Contents::after(SEED, application::read_commits(&second));
+    Contents::read(&other).unwrap().assert_equals(&expected, "the state that was the newest");
+}
+
+#[test]
+fn a_move_that_copies_the_number_of_a_file_leaves_an_old_copy_behind_too() {
+    let (mut cluster, old) = stopped();
+    let moved = duplicate(&old, cluster.path("moved.db"));
+    ship(&mut cluster, &moved, 5);
+    cluster.take_agent().terminate(TIMEOUT);
+    assert_refused(&mut cluster, &old);
+}
+
+#[test]
+fn a_duplicate_is_refused_once_the_original_has_gone_on_even_if_every_node_is_lost() {
+    let (mut cluster, original) = stopped();
+    let stale = duplicate(&original, cluster.path("stale.db"));
+    ship(&mut cluster, &original, 5);
+    cluster.take_agent().terminate(TIMEOUT);
+    assert_refused(&mut cluster, &stale);
+
+    cluster.lose_nodes();
+    cluster.start_nodes();
+    assert_refused(&mut cluster, &stale);
+    let fresh = duplicate(&original, cluster.path("fresh.db"));
+    ship(&mut cluster, &fresh, 5);
+}
+
+#[test]
+fn after_a_loss_a_salvaged_duplicate_is_followed_but_not_one_with_an_earlier_state() {
+    let (mut cluster, original) = stopped();
+    ship(&mut cluster, &original, 5);
+    let stale = duplicate(&original, cluster.path("stale.db"));
+    application::write(&original, SEED, Some(5));
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.take_agent().kill();
+    cluster.lose_nodes();
+    cluster.start_nodes();
+    assert_refused(&mut cluster, &stale);
+    application::write(&original, SEED, Some(5));
+    let salvaged = duplicate(&original, cluster.path("salvaged.db"));
+    ship(&mut cluster, &salvaged, 5);
+}
+
+#[test]
+fn a_disk_that_has_moved_is_followed_but_an_old_snapshot_of_it_is_not() {
+    let (mut cluster, database) = stopped();
+    ship(&mut cluster, &database, 5);
+    cluster.take_agent().kill();
+    application::write(&database, SEED, Some(5));
+    // On a disk in another machine, or on its snapshot, the note is about the very file that has it.
+    let moved = duplicate(&database, cluster.path("moved.db"));
+    let stat = local::stat(&moved).unwrap().unwrap();
+    let recent = FileNote { inode: stat.identity.inode, created_ns: stat.created_ns, ..note_of(&moved) };
+    let old = FileNote { current_at_ms: recent.current_at_ms - 3_600_000, ..recent };
+
+    local::set_attribute(&moved, FILE_NOTE, &old.encode_to_vec()).unwrap();
+    assert_refused(&mut cluster, &moved);
+    cluster.lose_nodes();
+    cluster.start_nodes();
+    assert_refused(&mut cluster, &moved);
+    local::set_attribute(&moved, FILE_NOTE, &recent.encode_to_vec()).unwrap();
+    ship(&mut cluster, &moved, 5);
+}
+
+#[test]
+fn the_agent_renews_the_note_without_taking_that_for_a_change_of_the_file() {
+    let (mut cluster, database) = stopped();
+    // A small file would simply be read again.
+    let connection = rusqlite::Connection::open(&database).unwrap();
+    connection.execute_batch("CREATE TABLE ballast AS SELECT zeroblob(2e6); PRAGMA wal_checkpoint(TRUNCATE)").unwrap();
+    connection.execute_batch("PRAGMA wal_autocheckpoint=0").unwrap();
+    cluster.start_agent();
+    let commit = || {
+        connection.execute_batch("INSERT INTO ballast VALUES (1)").unwrap();
+        cluster.sync_until_done("app", "quorum", TIMEOUT);
+    };
+    commit();
+    let (claimed, logged) = (note_of(&database), cluster.log_of("agent").len());
+    wait_for("a newer note", TIMEOUT, || {
+        commit();
+        note_of(&database).current_at_ms > claimed.current_at_ms
+    });
+    commit();
+    assert_eq!(FileNote { current_at_ms: claimed.current_at_ms, ..note_of(&database) }, claimed);
+    let log = cluster.log_of("agent").split_off(logged);
+    assert!(!log.contains("comparing"), "{log}");
+}
+
+#[test]
+fn the_application_does_not_start_on_a_duplicate_that_the_agent_would_refuse() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    let configure = |file: &str| {
+        let yaml = format!(
+            "databases: [ {{ path: {file}, name: app }} ]\ndestinations: [ \"file://backups\" ]\ndata-dir: data\n"
+        );
+        fs::write(path("seawall.yml"), yaml).unwrap();
+        directory.path()
+    };
+    let start = |file: &str| seawall_in(configure(file), &["run", "--", "touch", &format!("{file}.started")]);
+    application::create(&path("app.db"));
+    stdout(&start("app.db"));
+    duplicate(&path("app.db"), path("stale.db"));
+    application::write(&path("app.db"), SEED, Some(5));
+    stdout(&start("app.db"));
+    for is_lost in [false, true] {
+        if is_lost {
+            fs::remove_dir_all(path("data")).unwrap();
+        }
+        let log = String::from_utf8(start("stale.db").stderr).unwrap();
+        assert!(log.contains("stale.db is out of date") && !path("stale.db.started").exists(), "{log}");
+    }
+
+    // After a crash, only the content shows that a duplicate is complete.
+    let salvaged = duplicate(&path("app.db"), path("salvaged.db"));
+    local::set_attribute(&salvaged, FILE_NOTE, &FileNote { stopped_at: 0, ..note_of(&salvaged) }.encode_to_vec())
+        .unwrap();
+    let migrating = Command::new(env!("CARGO_BIN_EXE_seawall"))
+        .args(["run", "--"])
+        .arg(std::env::current_exe().unwrap())
+        .args(application::arguments())
+        .envs(application::environment(&salvaged, SEED, Some(3)))
+        .current_dir(configure("salvaged.db"))
+        .output();
+    stdout(&migrating.unwrap());
+    stdout(&seawall_in(directory.path(), &["restore", "-o", "copy.db", "file://backups/app"]));
+    assert_eq!(application::read_commits(&path("copy.db")), 8);
+}
+
+#[test]
+fn an_old_copy_that_still_has_the_newest_state_does_not_keep_the_right_one_out() {
+    let (mut cluster, old) = stopped();
+    let moved = cluster.restore(&format!("seawall://{}/app", cluster.address(0)), &[]).unwrap();
+    // The old host comes back while the new one's agent is away, and its application goes on.
+    for (database, commits) in [(&moved, 0), (&old, 0), (&moved, 5)] {
+        ship(&mut cluster, database, commits);
+        cluster.take_agent().terminate(TIMEOUT);
+    }
+}

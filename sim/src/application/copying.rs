@@ -1,0 +1,49 @@
+//! What becomes of the note in a database's file when the file is copied.
+
+use std::io;
+use std::path::Path;
+
+use prost::Message;
+use seawall_host::local;
+use seawall_proto::FILE_NOTE;
+use seawall_proto::v1::FileNote;
+
+/// The age of a snapshot, in milliseconds.
+const SNAPSHOT_AGE_MS: i64 = 86_400_000;
+
+/// What a copy of a database's file stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Copying {
+    /// It was made with `cp`, and has no note.
+    Plain,
+    /// It was made with `cp -a`.
+    Duplicate,
+    /// It is on a disk that was made from last night's snapshot.
+    Snapshot,
+    /// It is the original, still on its host, and the application goes on with a copy.
+    LeftBehind,
+}
+
+impl Copying {
+    /// Gives `copy` the note that it would have if `original` had been copied this way.
+    ///
+    /// # Errors
+    /// The file system's.
+    pub fn note(self, original: &Path, copy: &Path) -> io::Result<()> {
+        let Some(value) = local::attribute(original, FILE_NOTE) else { return Ok(()) };
+        let note = FileNote::from_attribute(Some(value));
+        let stat = local::stat(copy)?.ok_or(io::ErrorKind::NotFound)?;
+        let note = match self {
+            Self::Plain => return Ok(()),
+            Self::Duplicate => note,
+            Self::Snapshot => FileNote {
+                inode: stat.identity.inode,
+                created_ns: stat.created_ns,
+                current_at_ms: note.current_at_ms - SNAPSHOT_AGE_MS,
+                ..note
+            },
+            Self::LeftBehind => FileNote { place: 0, ..note },
+        };
+        local::set_attribute(copy, FILE_NOTE, &note.encode_to_vec())
+    }
+}
