@@ -79,6 +79,29 @@ pub struct RunReport {
     pub trace: Vec<TraceEvent>,
 }
 
+#[cfg(test)]
+impl RunReport {
+    /// The report of a short run that went well, for tests that only pass it on.
+    pub(crate) fn example(seed: u64) -> Self {
+        Self {
+            seed,
+            configuration: "3 nodes, 1 agent\nfaults: bit rot".into(),
+            nodes: 3,
+            families: BTreeSet::from([FaultFamily::BitRot]),
+            hash: 0xabc,
+            virtual_time: Duration::from_secs(80),
+            polls: 1000,
+            commits: 10,
+            acknowledged: 9,
+            restores: 4,
+            faults: BTreeMap::from([("crashes".into(), 2)]),
+            reached: BTreeMap::from([("resync".into(), 1)]),
+            outcome: Ok(()),
+            trace: Vec::new(),
+        }
+    }
+}
+
 /// A property that did not hold.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{property}: {text}")]

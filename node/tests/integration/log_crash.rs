@@ -8,6 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use seawall_host::disk;
 use seawall_node::store::log::{LogEntry, LogFile, LogId, LogOptions, LogState, ReadLogError};
 use tokio::sync::oneshot;
 
@@ -62,6 +63,11 @@ struct History {
     start: u64,
 }
 
+/// A directory in memory, if possible: these tests open and sync thousands of small logs.
+fn scratch() -> tempfile::TempDir {
+    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
+}
+
 fn newest(dir: &Path) -> PathBuf {
     let mut names: Vec<PathBuf> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     names.sort();
@@ -102,7 +108,7 @@ async fn carry_out(dir: &Path, log: &LogFile, from: u64) -> History {
 
 /// A copy of the directory `from` in which the newest piece has these contents.
 fn copy_with(from: &Path, contents: &[u8]) -> tempfile::TempDir {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let newest = newest(from);
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
@@ -116,8 +122,13 @@ fn copy_with(from: &Path, contents: &[u8]) -> tempfile::TempDir {
 
 /// Opens the log file. Sometimes, it also checks that the log can be written and read again afterwards.
 async fn open(dir: &Path, options: LogOptions, at: usize) -> Result<Answers, String> {
-    let log = LogFile::open(dir, options).await.map_err(|error| error.to_string())?;
-    let found = answers(&log).await.map_err(|error| error.to_string())?;
+    let path = dir.to_owned();
+    let read = disk::together(async move {
+        let log = LogFile::open(&path, options).await.map_err(|error| error.to_string())?;
+        let found = answers(&log).await.map_err(|error| error.to_string())?;
+        Ok::<_, String>((log, found))
+    });
+    let (log, found) = read.await?;
     if !at.is_multiple_of(8) {
         return Ok(found);
     }
@@ -137,7 +148,7 @@ const LARGE: LogOptions = LogOptions { piece_bytes: 1 << 20, cache_bytes: 0, zer
 /// A log file whose newest piece contains a history, with or without older pieces.
 async fn prepare(with_older_pieces: bool) -> (tempfile::TempDir, History) {
     seawall_host::real::install();
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let mut from = 0;
     if with_older_pieces {
         let log =
@@ -235,7 +246,7 @@ async fn every_changed_byte_is_refused_or_cut_off_with_the_last_batch() {
 async fn small_batches_overwrite_zeros_that_neither_a_crash_nor_a_close_leaves_in_the_way() {
     seawall_host::real::install();
     let options = LogOptions { piece_bytes: 24 << 10, cache_bytes: 0, zeros_ahead: 16 << 10 };
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let log = LogFile::open(dir.path(), options).await.unwrap();
     let mut lengths = Vec::new();
     for index in 0..200 {
@@ -308,7 +319,7 @@ async fn after_a_clean_close_every_changed_byte_before_the_closing_mark_is_refus
 async fn every_changed_byte_of_a_sealed_piece_is_refused_or_does_no_harm() {
     seawall_host::real::install();
     let options = LogOptions { piece_bytes: 500, cache_bytes: 0, zeros_ahead: 0 };
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let log = LogFile::open(dir.path(), options).await.unwrap();
     append(&log, vec![entry_of(1, 0), entry_of(1, 1)]).await;
     let mut index = 2;

@@ -80,13 +80,12 @@ fn indented(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::{Violation, run_seed};
+    use crate::run::Violation;
 
     #[test]
     fn a_failure_tells_seed_configuration_property_time_and_command() {
         let options = RunOptions { nodes: Some(3), ..RunOptions::new(42) };
-        let mut report = run_seed(&options);
-        report.configuration = "3 nodes, 1 agent\nfaults: loss".into();
+        let mut report = RunReport::example(42);
         report.outcome = Err(Violation {
             property: "no acknowledged write is lost".into(),
             text: "txid 7 of app is gone".into(),
@@ -98,7 +97,7 @@ mod tests {
              violated   no acknowledged write is lost\n\
              seen       txid 7 of app is gone\n\
              at         12.500000 virtual seconds\n\
-             with       3 nodes, 1 agent\n           faults: loss\n\
+             with       3 nodes, 1 agent\n           faults: bit rot\n\
              replay     cargo run --release -p sim -- replay 42 --nodes 3"
         );
         report.outcome = Ok(());

@@ -127,13 +127,11 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::run::run_seed;
+    use crate::run::RunReport;
 
     fn done(hash: u64) -> Done {
-        let options = RunOptions::new(1);
-        let mut report = run_seed(&options);
-        report.hash = hash;
-        Done { options, report: Some(report), failure: None, took: Duration::ZERO }
+        let report = Some(RunReport { hash, ..RunReport::example(1) });
+        Done { options: RunOptions::new(1), report, failure: None, took: Duration::ZERO }
     }
 
     #[test]

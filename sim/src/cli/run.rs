@@ -199,15 +199,11 @@ pub(super) fn random_base() -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::{RunOptions, run_seed};
+    use crate::run::{RunOptions, RunReport};
 
     fn done(seed: u64, failed: bool) -> Done {
         let options = RunOptions { duration: Duration::from_secs(1), ..RunOptions::new(seed) };
-        let mut report = run_seed(&options);
-        report.virtual_time = Duration::from_secs(80);
-        (report.commits, report.acknowledged, report.restores) = (10, 9, 4);
-        report.faults = BTreeMap::from([("crashes".into(), 2)]);
-        report.reached = BTreeMap::from([("resync".into(), 1)]);
+        let report = RunReport::example(seed);
         let failure = failed.then(|| Failure::lost(&options, "a run ends", "it did not".into()));
         Done { options, report: (!failed).then_some(report), failure, took: Duration::from_millis(400) }
     }

@@ -199,7 +199,7 @@ fn clipped(line: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::run_seed;
+    use crate::run::RunReport;
 
     fn seat(script: &str, limit: Duration) -> Seat {
         let program = ["sh", "-c", script].map(str::to_owned).to_vec();
@@ -210,8 +210,8 @@ mod tests {
 
     #[test]
     fn a_worker_answers_run_after_run() {
-        let answer: Answer = Ok(run_seed(&RunOptions::new(9)));
-        let script = format!("while read line; do echo '{}'; done", serde_json::to_string(&answer).unwrap());
+        let answer: Answer = Ok(RunReport::example(9));
+        let script = format!("while read line; do printf '%s\\n' '{}'; done", serde_json::to_string(&answer).unwrap());
         let mut seat = seat(&script, PATIENT);
         for _ in 0..2 {
             let done = seat.run(&RunOptions::new(9)).unwrap();

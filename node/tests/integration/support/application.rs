@@ -14,6 +14,10 @@ use super::{alone, wait_for};
 pub const ROWS: i64 = 400;
 /// How many rows the table `journal` keeps. Older ones are deleted, so that pages are freed and reused.
 const JOURNAL_ROWS: i64 = 40;
+/// An application that writes until it is killed pauses after this many commits. Otherwise, a few tests would take the
+/// cores from all others.
+const BURST: i64 = 10;
+const BETWEEN_BURSTS: Duration = Duration::from_millis(100);
 
 /// The content of the application's database: `kv` and `journal`, each by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -150,6 +154,9 @@ pub fn write(path: &Path, seed: u64, count: Option<i64>) {
         }
         transaction.execute("UPDATE progress SET commits = ?1", [commit]).unwrap();
         transaction.commit().unwrap();
+        if count.is_none() && commit % BURST == 0 {
+            std::thread::sleep(BETWEEN_BURSTS);
+        }
     }
 }
 

@@ -117,7 +117,7 @@ async fn an_agent_that_attends_keeps_its_databases_without_a_stream() {
     assert!(matches!(claim(&mut client, 2, false).await, claim_response::Outcome::Held(_)));
     drop(words);
     words = attend(&mut client, 1, &["app"]).await;
-    wait_for(&node, "gone").await;
+    wait_for(&node, "awaited").await;
     assert!(matches!(claim(&mut client, 2, false).await, claim_response::Outcome::Granted(_)));
     assert_eq!(client.attend(v1::AttendRequest::default()).await.unwrap_err().code(), Code::InvalidArgument);
 
