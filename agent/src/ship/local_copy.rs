@@ -22,24 +22,29 @@ pub struct LocalCopy {
     file: Option<FileId>,
     noted: Option<State>,
     moved: Option<Move>,
+    stopped_at: u64,
 }
 
 impl LocalCopy {
     /// The file at `path`, for the agent with this `label`.
     pub fn at(path: &Path, label: &str) -> Self {
         let note = read_note(path);
-        let (Ok(Some(stat)), Ok(file_system)) = (local::stat(path), local::file_system(path)) else {
-            return Self { file: None, noted: note.state, moved: None };
-        };
+        let unplaced = Self { file: None, noted: note.state, moved: None, stopped_at: note.stopped_at };
+        let (Ok(Some(stat)), Ok(file_system)) = (local::stat(path), local::file_system(path)) else { return unplaced };
         let (inode, copy, machine) = (stat.identity.inode, note.copy, machine());
         let boot = local::boot_id().map_or(0, |id| hash(&id));
         let file = Some(FileId { file_system, inode, copy, machine, boot, former_copy: 0 });
-        Self { file, noted: note.state, moved: note.moved_to(&whereabouts(&stat, label)) }
+        Self { file, moved: note.moved_to(&whereabouts(&stat, label)), ..unplaced }
     }
 
     /// The part of a claim that describes the file.
     pub fn claim(self) -> ClaimRequest {
         ClaimRequest { file: self.file, noted: self.noted, moved: self.moved, ..ClaimRequest::default() }
+    }
+
+    /// The state that was restored to it as the newest, unless that restore has taken over from the previous writer.
+    pub fn restored_as_newest(self) -> Option<State> {
+        self.noted.filter(|noted| noted.txid > 0 && noted.txid == self.stopped_at && !noted.fenced)
     }
 
     /// Reads all of the database at `path`; `None` if it cannot be read now.

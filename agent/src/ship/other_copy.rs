@@ -22,7 +22,7 @@ pub(super) fn describe(database: &DatabaseName, other: &OtherCopy) -> String {
             let plural = if count == 1 { "" } else { "s" };
             format!("is at txid {txid}, {count} transaction{plural} and {seconds} s behind")
         }
-        None => "matches no state in the cluster, so it is older, or has commits that were never shipped".to_owned(),
+        None => "matches no known state, so it is older, or has commits that were never shipped".to_owned(),
     };
     format!(
         "the newest state of `{database}` is txid {} of {}, but this file {is}. It is not shipped. Either replace the \

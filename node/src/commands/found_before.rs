@@ -19,15 +19,15 @@ use crate::config::{DatabaseConfig, RunConfig};
 /// How long each start of a recovered cluster waits for a destination that may have more databases than it knows.
 const RECOVERED_PATIENCE: Duration = Duration::from_secs(10);
 
-/// The databases to restore if they are missing. `is_known` says whether `replica` is up to date. If it is not, or
-/// knows none because the disk is new, `locations` are asked.
+/// The databases to restore if they are missing, and those that would stay deleted. `is_known` says whether `replica` is
+/// up to date. If it is not, or knows none because the disk is new, `locations` are asked.
 pub(super) async fn found_before(
     config: &RunConfig,
     replica: &Replica,
     is_known: bool,
     locations: &[BackupLocation],
     patience: &mut Duration,
-) -> Result<Vec<DatabaseConfig>, CommandError> {
+) -> Result<(Vec<DatabaseConfig>, Vec<DatabaseConfig>), CommandError> {
     let has_others = config.machines.is_some();
     let known = Some(replica.databases()).filter(|names| is_known && !names.is_empty());
     // A single machine knows only databases that were on this disk. With others, a missing one may have been
@@ -58,14 +58,13 @@ pub(super) async fn found_before(
             lost.push(search.directory());
         }
     }
-    let mut wanted = Vec::new();
+    let mut found = Vec::new();
     let is_listed = |name: &DatabaseName| config.agent.databases.iter().any(|listed| listed.name == *name);
-    for name in names.into_iter().filter(|name| !lost.is_empty() && !is_listed(name)) {
+    for name in names.into_iter().filter(|name| !is_listed(name)) {
         let path = found_at(&config.agent.searches, &name, replica, locations, patience).await?;
-        let path = path.filter(|path| lost.iter().any(|directory| path.starts_with(directory)));
-        wanted.extend(path.map(|path| DatabaseConfig { path, name }));
+        found.extend(path.map(|path| DatabaseConfig { path, name }));
     }
-    Ok(wanted)
+    Ok(found.into_iter().partition(|database| lost.iter().any(|directory| database.path.starts_with(directory))))
 }
 
 /// Whether the cluster has the database, and is not about to remove it.

@@ -7,6 +7,7 @@ mod alert_args;
 mod alerts;
 mod ask;
 mod beside;
+mod blank;
 #[cfg(feature = "tls")]
 mod cert;
 mod check;
@@ -33,6 +34,7 @@ mod outdated;
 mod overlooked;
 mod progress;
 mod quota_view;
+mod replaced;
 mod restore;
 mod restore_all;
 mod restore_outcome;

@@ -1,120 +1,143 @@
 //! Notices that there is a newer state than this machine has, before an application starts with the old one.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use seawall_agent::{DatabaseState, DatabaseStatus, Databases, LocalCopy, label_of};
+use seawall_agent::{DatabaseState, Databases, LocalCopy, label_of};
 use seawall_host::task;
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Lineage, Txid};
-use seawall_proto::v1::ClaimRequest;
+use seawall_proto::v1::{ClaimRequest, State};
 use seawall_replica::consensus::Replica;
 use seawall_replica::state::DatabaseView;
-use seawall_server::fanout::{CopyStatus, FollowedCopy};
+use seawall_server::fanout::{CopyStatus, FollowedCopy, has_gone_on};
 use seawall_server::node::Node;
 use seawall_server::restore::SearchScope;
 use seawall_server::service::ingest::may_follow;
 
 use super::ask::ask;
+use super::blank::is_blank;
 use super::error::CommandError;
 use super::restore_sources::BackupLocation;
-use crate::config::{DatabaseConfig, RunConfig};
+use crate::config::DatabaseConfig;
 
-/// How long destinations may take to show their fences. After that, the first upload finds them.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long destinations may take in all to say which files are out of date.
 const ASK_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the agent may take to read and claim the files that were read before.
 const CLAIM_TIMEOUT: Duration = Duration::from_mins(5);
 const CLAIM_POLL: Duration = Duration::from_millis(20);
-const LOOKS_AT_ONCE: usize = 16;
+/// How many databases are looked up at a time.
+pub(super) const LOOKS_AT_ONCE: usize = 16;
 /// How many outdated files a message names.
 const NAMED: usize = 10;
 
-/// Fails if another machine has continued a database of this single one, as when a deploy is rolled back to an old disk.
-pub(super) async fn refuse_replaced(config: &RunConfig, node: &Node) -> Result<(), CommandError> {
-    let successor = &node.successor();
-    let is_ours = |name: &DatabaseName| {
-        config.agent.databases.iter().any(|listed| listed.name == *name)
-            || config.agent.searches.iter().any(|search| search.may_find(name))
-    };
-    let deadline = Instant::now() + LOOK_TIMEOUT;
-    let mut looks = stream::iter(node.replica().databases().into_iter().filter(is_ours))
-        .map(|name| async move { (successor.replaced_by(&name, deadline).await, name) })
-        .buffer_unordered(LOOKS_AT_ONCE);
-    let mut silent = None;
-    while let Some((answer, name)) = looks.next().await {
-        match answer {
-            Ok(Some(by)) => return Err(out_of_date(config, &name, &by)),
-            Ok(None) => {}
-            Err(cause) => silent = silent.or(Some((name, cause))),
-        }
-    }
-    if let Some((database, cause)) = silent {
-        warn_of_doubt(&database, &cause);
-    }
-    Ok(())
+/// What is known about files that do not keep the application from starting.
+#[derive(Default)]
+pub(super) struct Findings {
+    /// Only their content speaks for them: see [`wait_for_claims`].
+    pub(super) known_by_content: Vec<DatabaseName>,
+    /// They are out of date, but have nothing that a backup lacks.
+    pub(super) replaceable: BTreeSet<DatabaseName>,
 }
 
-fn out_of_date(config: &RunConfig, name: &DatabaseName, by: &str) -> CommandError {
-    CommandError::failure(format!(
-        "the application was not started, because `{name}` is out of date here: {by}, and has committed since. To \
-         continue with the newest state, move {directory} and all databases aside: the others may be out of date too. \
-         To keep these copies instead, stop the other machine, delete only {directory}, and start once with \
-         --new-lineage for each database",
-        directory = config.node.data_dir.display()
-    ))
+enum Verdict {
+    /// What the cluster or the destinations say.
+    Status(CopyStatus),
+    KnownByContent,
+    Replaceable,
+}
+
+/// Judges files as the cluster will when the agent claims them.
+struct Judge<'a, F> {
+    node: &'a Node,
+    /// Waits until the node is up to date, and says whether it is.
+    is_current: F,
+}
+
+impl<F: AsyncFn() -> bool> Judge<'_, F> {
+    /// Destinations have until `deadline` for the first question.
+    async fn verdict(&self, DatabaseConfig { path, name }: &DatabaseConfig, deadline: Instant) -> Verdict {
+        let Some(copy) = copy_at(path).await else { return Verdict::Status(CopyStatus::Current) };
+        let (mut claim, restored) =
+            (ClaimRequest { agent_label: label_of(path), ..copy.claim() }, copy.restored_as_newest());
+        let status = self.status(name, &claim, restored, deadline).await;
+        if !matches!(status, CopyStatus::Superseded(_)) {
+            return Verdict::Status(status);
+        }
+        if is_blank(path).await.unwrap_or(false) {
+            return Verdict::Replaceable;
+        }
+        // Like the agent, this reads a file only if nothing else speaks for it.
+        claim.checksum = checksum_of(path).await;
+        // What somebody has restored from another database's backup is not ours to replace.
+        let head = self.node.replica().database(name).map(|view| view.head).filter(|head| head.txid > 0);
+        let is_in_history = |state: State| {
+            claim.checksum == Some(state.checksum) && head.is_none_or(|head| head.lineage == state.lineage)
+        };
+        match self.status(name, &claim, restored, Instant::now() + ASK_TIMEOUT).await {
+            CopyStatus::Superseded(_) if restored.is_some_and(is_in_history) => Verdict::Replaceable,
+            status @ CopyStatus::Superseded(_) => Verdict::Status(status),
+            CopyStatus::Current | CopyStatus::Unknown => Verdict::KnownByContent,
+        }
+    }
+
+    /// If the cluster does not know the database, or this node lags, destinations are asked.
+    async fn status(
+        &self,
+        name: &DatabaseName,
+        claim: &ClaimRequest,
+        restored: Option<State>,
+        deadline: Instant,
+    ) -> CopyStatus {
+        let (replica, followed) = (self.node.replica(), FollowedCopy::of(claim));
+        // A new file does not wait for the other machines.
+        let may_be_known = followed.is_some() || restored.is_some() || replica.database(name).is_some();
+        let view = if may_be_known && (self.is_current)().await { replica.database(name) } else { None };
+        let destinations = self.node.destinations().list();
+        match (view, followed, restored) {
+            (Some(view), ..) if view.head.txid > 0 => status_in(replica, name, view, claim),
+            (Some(view), ..) if view.agent_label == claim.agent_label => CopyStatus::Current,
+            (_, Some(followed), _) => {
+                time::timeout_at(deadline, followed.status(&destinations, name)).await.unwrap_or(CopyStatus::Unknown)
+            }
+            (.., Some(state)) if has_gone_on(&destinations, name, state, deadline).await => {
+                CopyStatus::Superseded(String::new())
+            }
+            _ => CopyStatus::Current,
+        }
+    }
 }
 
 /// Fails if the history of one of `databases` has gone on from the file that is here, as when a machine comes back after
-/// its application has moved. If the cluster does not know a database, or this node lags, destinations are asked.
-///
-/// Returns the databases that only their content speaks for: see [`wait_for_claims`].
+/// its application has moved.
 pub(super) async fn refuse_left_behind(
     node: &Node,
     databases: impl Iterator<Item = &DatabaseConfig>,
     is_current: impl AsyncFn() -> bool,
-) -> Result<Vec<DatabaseName>, CommandError> {
-    let (destinations, deadline) = (&node.destinations().list(), Instant::now() + ASK_TIMEOUT);
-    let judge = async |name: &DatabaseName, claim: &ClaimRequest| {
-        let Some(followed) = FollowedCopy::of(claim) else { return CopyStatus::Current };
-        match (is_current().await, node.replica().database(name)) {
-            (true, Some(view)) if view.head.txid > 0 => status_in(node.replica(), name, view, claim),
-            (true, Some(view)) if view.agent_label == claim.agent_label => CopyStatus::Current,
-            // They have just answered, and reading the file may have taken long.
-            _ if claim.checksum.is_some() => followed.status(destinations, name).await,
-            _ => time::timeout_at(deadline, followed.status(destinations, name)).await.unwrap_or(CopyStatus::Unknown),
-        }
-    };
-    // Like the agent, this reads a file only if nothing else speaks for it.
-    let status = async |DatabaseConfig { path, name }: &DatabaseConfig| {
-        let Some(claim) = claim_for(path).await else { return (CopyStatus::Current, false) };
-        match judge(name, &claim).await {
-            CopyStatus::Superseded(_) if let checksum @ Some(_) = checksum_of(path).await => {
-                (judge(name, &ClaimRequest { checksum, ..claim }).await, true)
-            }
-            status => (status, false),
-        }
-    };
-    let mut statuses = pin!(stream::iter(databases).map(async |it| (status(it).await, it)).buffered(LOOKS_AT_ONCE));
-    let (mut outdated, mut read, mut unknown) = (Vec::new(), Vec::new(), None);
-    while let Some(((status, was_read), DatabaseConfig { path, name })) = statuses.next().await {
-        read.extend(was_read.then(|| name.clone()));
-        match status {
-            CopyStatus::Superseded(label) => {
+) -> Result<Findings, CommandError> {
+    let (judge, deadline) = (Judge { node, is_current }, Instant::now() + ASK_TIMEOUT);
+    let verdicts = stream::iter(databases).map(async |database| (judge.verdict(database, deadline).await, database));
+    let mut verdicts = pin!(verdicts.buffered(LOOKS_AT_ONCE));
+    let (mut findings, mut outdated, mut unknown) = (Findings::default(), Vec::new(), None);
+    while let Some((verdict, DatabaseConfig { path, name })) = verdicts.next().await {
+        match verdict {
+            Verdict::Status(CopyStatus::Superseded(label)) => {
                 let label = if label.is_empty() { "another file" } else { &label };
                 outdated.push(format!("{} is out of date: `{name}` has moved to {label}", path.display()));
             }
-            CopyStatus::Unknown => unknown = Some(name),
-            CopyStatus::Current => {}
+            Verdict::Status(CopyStatus::Unknown) => unknown = Some(name),
+            Verdict::Status(CopyStatus::Current) => {}
+            Verdict::KnownByContent => findings.known_by_content.push(name.clone()),
+            Verdict::Replaceable => _ = findings.replaceable.insert(name.clone()),
         }
     }
     if outdated.is_empty() {
         unknown.inspect(|name| warn_of_doubt(name, "no destination answers in time"));
-        return Ok(read);
+        return Ok(findings);
     }
     let more = outdated.len().saturating_sub(NAMED);
     outdated.truncate(NAMED);
@@ -127,25 +150,34 @@ pub(super) async fn refuse_left_behind(
     )))
 }
 
-/// Waits until the agent has claimed these databases, or was refused. It compares their content too, so the application
-/// must not write before that.
-pub(super) async fn wait_for_claims(databases: &Databases, names: &[DatabaseName]) {
+/// Waits until the agent has claimed these databases, and fails if it is refused. It compares their content too, so the
+/// application must not write before that.
+pub(super) async fn wait_for_claims(databases: &Databases, names: &[DatabaseName]) -> Result<(), CommandError> {
     let deadline = Instant::now() + CLAIM_TIMEOUT;
     for name in names {
-        let is_decided = |status: DatabaseStatus| status.epoch.0 > 0 || status.state == DatabaseState::Refused;
-        while !databases.get(name).is_some_and(|database| is_decided(database.status())) {
-            if Instant::now() >= deadline {
-                return warn_of_doubt(name, "the cluster has not accepted this file yet");
+        tracing::info!(database = %name, "comparing the file with the backup before the application starts");
+        loop {
+            let status = databases.get(name).map(|database| database.status()).unwrap_or_default();
+            if status.state == DatabaseState::Refused {
+                let cause = status.last_error.unwrap_or_default();
+                return Err(CommandError::failure(format!("the application was not started, because {cause}")));
+            } else if status.epoch.0 > 0 {
+                break;
+            } else if Instant::now() >= deadline {
+                warn_of_doubt(name, "the cluster has not accepted this file yet");
+                return Ok(());
             }
             time::sleep(CLAIM_POLL).await;
         }
     }
+    Ok(())
 }
 
 /// What the cluster would say to this claim.
 fn status_in(replica: &Replica, name: &DatabaseName, view: DatabaseView, claim: &ClaimRequest) -> CopyStatus {
     // The application has moved away from such a file, even if it has not written anything since.
-    let is_left_behind = claim.moved.is_none() && view.agent_label != claim.agent_label;
+    let is_left_behind =
+        FollowedCopy::of(claim).is_some() && claim.moved.is_none() && view.agent_label != claim.agent_label;
     let claim = ClaimRequest { checksum: claim.checksum.filter(|_| !is_left_behind), ..claim.clone() };
     if may_follow(replica, name, &view, &claim, false) {
         CopyStatus::Current
@@ -154,14 +186,9 @@ fn status_in(replica: &Replica, name: &DatabaseName, view: DatabaseView, claim: 
     }
 }
 
-/// What the agent will say about the file at `path`.
-async fn claim_for(path: &Path) -> Option<ClaimRequest> {
-    let (path, agent_label) = (path.to_owned(), label_of(path));
-    let look = move || {
-        let claim = LocalCopy::at(&path, &agent_label).claim();
-        ClaimRequest { agent_label, ..claim }
-    };
-    task::blocking(look).await.ok()
+async fn copy_at(path: &Path) -> Option<LocalCopy> {
+    let path = path.to_owned();
+    task::blocking(move || LocalCopy::at(&path, &label_of(&path))).await.ok()
 }
 
 async fn checksum_of(path: &Path) -> Option<u64> {
@@ -169,7 +196,7 @@ async fn checksum_of(path: &Path) -> Option<u64> {
     Some(task::blocking(move || LocalCopy::checksum(&path)).await.ok()??.0)
 }
 
-fn warn_of_doubt(database: &DatabaseName, cause: &str) {
+pub(super) fn warn_of_doubt(database: &DatabaseName, cause: &str) {
     tracing::warn!(%database, cause, "starting the application, although another machine may have a newer state");
 }
 

@@ -24,7 +24,8 @@ use super::error::CommandError;
 use super::launch::LaunchArgs;
 use super::missing::restore_missing;
 use super::node;
-use super::outdated::{refuse_replaced, wait_for_claims};
+use super::outdated::wait_for_claims;
+use super::replaced::refuse_replaced;
 use crate::config::{JoinError, Machines, NodeConfig, RunConfig, fixed, process_environment};
 use crate::live_settings::LiveSettings;
 use crate::reload::reload_during;
@@ -204,7 +205,7 @@ async fn start(
     let take_over = is_alone || has_application || claim.take_over;
     let placement = if is_alone { Placement::SingleMachine } else { Placement::AmongMachines };
     let agent = RunningAgent::start(config.agent.clone(), take_over, &claim.new_lineage, placement).await?;
-    wait_for_claims(agent.databases(), &known_by_content).await;
+    wait_for_claims(agent.databases(), &known_by_content).await?;
     Ok((node, agent))
 }
 

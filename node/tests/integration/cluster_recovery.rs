@@ -297,7 +297,7 @@ fn the_destinations_tell_a_new_cluster_that_a_database_had_moved() {
     cluster.start_node_again(0);
     cluster.move_database(old.clone());
     cluster.start_agent();
-    says(&cluster, "agent", &format!("{}. This one is not shipped", moved.display()));
+    says(&cluster, "agent", &format!("{}, but this file ", moved.display()));
     cluster.take_agent().kill();
     // As the message says.
     let source = format!("seawall://{}/app", cluster.address(0));
@@ -329,7 +329,7 @@ fn a_copy_from_before_one_loss_is_still_out_of_date_after_the_next() {
     cluster.start_node_again(0);
     cluster.move_database(old);
     cluster.start_agent();
-    says(&cluster, "agent", &format!("{}. This one is not shipped", moved.display()));
+    says(&cluster, "agent", &format!("{}, but this file ", moved.display()));
     cluster.take_agent().kill();
     cluster.move_database(moved.clone());
     cluster.start_agent();

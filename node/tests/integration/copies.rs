@@ -49,11 +49,17 @@ fn ship(cluster: &mut Cluster, database: &Path, commits: i64) {
     compare(cluster, database);
 }
 
-fn assert_refused(cluster: &mut Cluster, database: &Path) {
+/// Returns the reason.
+fn assert_refused(cluster: &mut Cluster, database: &Path) -> String {
     cluster.move_database(database.to_owned());
     cluster.start_agent();
-    wait_for("the refusal", TIMEOUT, || cluster.sync("app", "quorum", "1s").unwrap_err().contains("is not shipped"));
+    let mut error = String::new();
+    wait_for("the refusal", TIMEOUT, || {
+        error = cluster.sync("app", "quorum", "1s").unwrap_err();
+        error.contains("is not shipped")
+    });
     cluster.take_agent().kill();
+    error
 }
 
 #[test]
@@ -117,7 +123,8 @@ fn a_duplicate_is_refused_once_the_original_has_gone_on_even_if_every_node_is_lo
 
     cluster.lose_nodes();
     cluster.start_nodes();
-    assert_refused(&mut cluster, &stale);
+    let refusal = assert_refused(&mut cluster, &stale);
+    assert!(refusal.contains("/app.db, but this file is at txid"), "{refusal}");
     let fresh = duplicate(&original, cluster.path("fresh.db"));
     ship(&mut cluster, &fresh, 5);
 }
@@ -160,6 +167,21 @@ fn a_disk_that_has_moved_is_followed_but_an_old_snapshot_of_it_is_not() {
 }
 
 #[test]
+fn a_restored_file_is_out_of_date_once_the_history_has_gone_on() {
+    let (mut cluster, original) = stopped();
+    let standby = duplicate(&original, cluster.path("standby.db"));
+    let (output, source) = (standby.display().to_string(), format!("seawall://{}/app", cluster.addresses()));
+    stdout(&seawall(["restore", "--force", "-o", &output, &source]));
+    ship(&mut cluster, &original, 5);
+    cluster.take_agent().terminate(TIMEOUT);
+    assert_refused(&mut cluster, &standby);
+
+    // Whoever asks for an earlier state means it.
+    stdout(&seawall(["restore", "--force", "--txid", "1", "-o", &output, &source]));
+    ship(&mut cluster, &standby, 1);
+}
+
+#[test]
 fn the_agent_renews_the_note_without_taking_that_for_a_change_of_the_file() {
     let (mut cluster, database) = stopped();
     // A small file would simply be read again.
@@ -198,8 +220,10 @@ fn the_application_does_not_start_on_a_duplicate_that_the_agent_would_refuse() {
     application::create(&path("app.db"));
     stdout(&start("app.db"));
     duplicate(&path("app.db"), path("stale.db"));
+    fs::copy(path("app.db"), path("plain.db")).unwrap();
     application::write(&path("app.db"), SEED, Some(5));
     stdout(&start("app.db"));
+    assert!(!start("plain.db").status.success() && !path("plain.db.started").exists());
     for is_lost in [false, true] {
         if is_lost {
             fs::remove_dir_all(path("data")).unwrap();
@@ -222,6 +246,52 @@ fn the_application_does_not_start_on_a_duplicate_that_the_agent_would_refuse() {
     stdout(&migrating.unwrap());
     stdout(&seawall_in(directory.path(), &["restore", "-o", "copy.db", "file://backups/app"]));
     assert_eq!(application::read_commits(&path("copy.db")), 8);
+}
+
+#[test]
+fn a_file_that_was_restored_before_the_last_commits_is_replaced_unless_it_has_its_own() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    let start = |file: &str| seawall_in(directory.path(), &["run", file, "file://backups/app", "--", "true"]);
+    application::create(&path("app.db"));
+    stdout(&start("app.db"));
+    for file in ["early.db", "changed.db"] {
+        stdout(&seawall_in(directory.path(), &["restore", "-o", file, "file://backups/app"]));
+    }
+    application::write(&path("app.db"), SEED, Some(5));
+    stdout(&start("app.db"));
+
+    application::write(&path("changed.db"), SEED, Some(1));
+    let log = String::from_utf8(start("changed.db").stderr).unwrap();
+    assert!(log.contains("changed.db is out of date"), "{log}");
+    stdout(&start("early.db"));
+    assert_eq!(application::read_commits(&path("early.db")), 5);
+}
+
+#[test]
+fn the_application_does_not_start_on_an_old_clone_of_a_whole_disk_under_another_name() {
+    let unshare = ["--user", "--map-root-user", "--uts"];
+    // Most containers do not allow this, but CI must.
+    let is_allowed = Command::new("unshare").args(unshare).arg("true").output().is_ok_and(|it| it.status.success());
+    if !is_allowed && std::env::var_os("CI").is_none() {
+        return eprintln!("skipped: user namespaces are not allowed here");
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let (disk, clone) = (directory.path().join("disk"), directory.path().join("clone"));
+    let start = |host: &str, disk: &Path| {
+        let script = format!("hostname {host} && exec \"$0\" run app.db file://../backups/app -- true");
+        let mut command = Command::new("unshare");
+        command.args(unshare).args(["sh", "-c", &script, env!("CARGO_BIN_EXE_seawall")]);
+        command.current_dir(disk).output().unwrap()
+    };
+    fs::create_dir(&disk).unwrap();
+    application::create(&disk.join("app.db"));
+    stdout(&start("first", &disk));
+    duplicate(&disk, clone.clone());
+    application::write(&disk.join("app.db"), SEED, Some(5));
+    stdout(&start("second", &disk));
+    let log = String::from_utf8(start("third", &clone).stderr).unwrap();
+    assert!(log.contains("this is a copy of first:"), "{log}");
 }
 
 #[test]

@@ -103,7 +103,7 @@ impl<'a> FollowedCopy<'a> {
     /// The label of the agent that began the newest lineage there with another copy, if that continues this one's, and
     /// is what a restore would choose.
     ///
-    /// That copy has the same number if it was made with `cp -a` while there was no cluster. Then only the label tells it
+    /// That copy has the same number if it was made with `cp -a` while there was no cluster. Then only its place tells it
     /// from this very file, whose note a rollback or a power cut may have taken back.
     async fn continued_by(self, destination: &Arc<dyn Destination>, database: &DatabaseName) -> Option<String> {
         // Nodes cannot read the origins there.
@@ -114,9 +114,8 @@ impl<'a> FollowedCopy<'a> {
         let listing = source.list(SearchScope::Narrow).await.ok()?;
         let newest = listing.newest(When::Newest).filter(|newest| *newest != self.lineage)?;
         let origin = listing.origins.get(&newest).filter(|origin| origin.copy != 0)?;
-        let is_here =
-            origin.agent_label == shown_label(&self.claim.agent_label) || mutant("duplicate-followed-after-loss");
-        let is_other = origin.copy != self.copy || !is_here;
+        let is_here = origin.agent_label == shown_label(&self.claim.agent_label) && self.claim.moved.is_none();
+        let is_other = origin.copy != self.copy || !is_here && !mutant("duplicate-followed-after-loss");
         let is_later = listing.line_of(newest).contains(&self.lineage);
         (is_other && is_later && competing_lineages(&source, &listing, When::Newest).await.is_empty())
             .then(|| origin.agent_label.clone())

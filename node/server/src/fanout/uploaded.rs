@@ -41,7 +41,9 @@ impl Uploaded {
     pub(super) fn merge(self, other: Self) -> Self {
         // One whose time could be read has true checksums.
         let rank = |it: &Self| (it.last_change.txid, it.last_change.commit_time_ms);
+        let commit_time_ms = self.last_change.commit_time_ms.max(other.last_change.commit_time_ms);
         let (mut newer, older) = if rank(&self) < rank(&other) { (other, self) } else { (self, other) };
+        newer.last_change.commit_time_ms = commit_time_ms;
         newer.all.extend(older.all);
         newer
     }

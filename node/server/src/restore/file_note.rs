@@ -5,7 +5,6 @@ use std::io;
 use std::path::Path;
 
 use prost::Message;
-use seawall_host::time::UnixMillis;
 use seawall_host::{local, task};
 use seawall_proto::FILE_NOTE;
 use seawall_proto::position::Position;
@@ -21,7 +20,7 @@ pub async fn is_known(path: &Path) -> bool {
 /// # Errors
 /// The file system has no attributes, or the file must not be changed.
 pub async fn note(path: &Path, state: Position) -> io::Result<()> {
-    write_note(path, FileNote::default(), state, false).await
+    write_note(path, FileNote { state: Some(noted(state)), ..FileNote::default() }).await
 }
 
 pub(super) async fn read_note(path: &Path) -> FileNote {
@@ -29,16 +28,22 @@ pub(super) async fn read_note(path: &Path) -> FileNote {
     FileNote::from_attribute(task::blocking(move || local::attribute(&path, FILE_NOTE)).await.ok().flatten())
 }
 
-/// The file takes the number and the place of the one that it has `replaced`.
-pub(super) async fn write_note(path: &Path, replaced: FileNote, state: Position, fenced: bool) -> io::Result<()> {
-    let Position { lineage, txid, checksum } = state;
-    let state = Some(State { lineage: lineage.0, txid: txid.0, checksum: checksum.0, fenced });
-    let (path, current_at_ms) = (path.to_owned(), UnixMillis::now().0);
-    let write = move || {
-        let stat = local::stat(&path)?.ok_or(io::ErrorKind::NotFound)?;
-        let (inode, created_ns) = (stat.identity.inode, stat.created_ns);
-        let note = FileNote { state, stopped_at: 0, inode, created_ns, current_at_ms, ..replaced };
-        local::set_attribute(&path, FILE_NOTE, &note.encode_to_vec())
-    };
+/// The note of a file that has the `restored` state. It takes the number of the file that it has `replaced`.
+///
+/// If it `is_newest`, it is like a duplicate that was made after a clean stop, and out of date after the next commit.
+/// Otherwise, somebody has chosen to do without later commits.
+pub(super) fn note_after(replaced: FileNote, restored: Position, is_newest: bool, fenced: bool) -> FileNote {
+    let note =
+        FileNote { copy: replaced.copy, state: Some(State { fenced, ..noted(restored) }), ..FileNote::default() };
+    if is_newest { FileNote { place: replaced.place, stopped_at: restored.txid.0, ..note } } else { note }
+}
+
+pub(super) async fn write_note(path: &Path, note: FileNote) -> io::Result<()> {
+    let path = path.to_owned();
+    let write = move || local::set_attribute(&path, FILE_NOTE, &note.encode_to_vec());
     task::blocking(write).await.map_err(io::Error::other)?
+}
+
+fn noted(Position { lineage, txid, checksum }: Position) -> State {
+    State { lineage: lineage.0, txid: txid.0, checksum: checksum.0, fenced: false }
 }

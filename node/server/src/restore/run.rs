@@ -7,9 +7,9 @@ use seawall_host::{disk, process};
 use super::assemble::Assembly;
 use super::error::RestoreError;
 use super::estimate::estimate;
-use super::file_note::{read_note, write_note};
+use super::file_note::{note_after, read_note, write_note};
 use super::follow::Notes;
-use super::options::RestoreOptions;
+use super::options::{RestoreOptions, When};
 use super::outcome::{Outcome, PlannedObject, Progress, Restored};
 use super::plan::Plan;
 use super::search::Search;
@@ -98,8 +98,11 @@ async fn carry_out(
     };
     match published {
         Ok(restored) => {
-            let _ =
-                write_note(&options.output, replaced, restored.position, search.is_settled(restored.position)).await;
+            let is_settled = search.is_settled(restored.position);
+            // A copy that follows its source does not stay at this state.
+            let is_newest = options.when == When::Newest && options.lineage.is_none() && notes.is_none();
+            let note = note_after(replaced, restored.position, is_newest, is_settled);
+            let _ = write_note(&options.output, note).await;
             Ok(Outcome::Restored(Restored { duration: started.elapsed(), ..restored }))
         }
         Err(error) => {

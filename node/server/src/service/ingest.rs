@@ -163,8 +163,8 @@ impl Shared {
         let known = view.as_ref().and_then(|view| view.file);
         let displaced_copy = view.as_ref().map_or(0, |view| displaced_by(view, &request));
         let is_same_file = is_same_file(known, request.file);
-        if let Some(agent_label) = successor.filter(|_| view.as_ref().is_none_or(|view| view.head.txid == 0)) {
-            return Ok(Outcome::OtherCopy(claim_response::OtherCopy { agent_label, head: None, found: None }));
+        if let Some(other) = successor.filter(|_| view.as_ref().is_none_or(|view| view.head.txid == 0)) {
+            return Ok(Outcome::OtherCopy(other));
         }
         match view {
             None => {

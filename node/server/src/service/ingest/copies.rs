@@ -13,7 +13,7 @@ use seawall_replica::state::DatabaseView;
 use tonic::Status;
 
 use super::Shared;
-use crate::fanout::{CopyStatus, FollowedCopy};
+use crate::fanout::{CopyStatus, FollowedCopy, refusal};
 use crate::last_change::LastChange;
 
 /// Records to read at a time in search of a state.
@@ -68,15 +68,23 @@ fn is_followed(view: &DatabaseView, last_change: LastChange, claim: &v1::ClaimRe
     let is_of_earlier = FollowedCopy::of(claim).is_some_and(|copy| copy.lineage.0 != view.head.lineage);
     let has_rival = (is_shipping || is_of_earlier) && is_elsewhere(known, claimed);
     let is_stale = |moved: v1::Move| last_change.is_missing_from(moved) || moved.is_duplicate && claim.is_superseded;
-    known.copy == claimed.copy && !has_rival && !move_of(known, claimed, claim, is_place).is_some_and(is_stale)
+    known.copy == claimed.copy && !has_rival && !move_of(view, claim).is_some_and(is_stale)
 }
 
 /// How the claimed file has moved from where the known one is: mostly, as its note says.
-fn move_of(known: v1::FileId, claimed: v1::FileId, claim: &v1::ClaimRequest, is_place: bool) -> Option<v1::Move> {
-    if known.boot != 0 && known.boot == claimed.boot && is_same_file(Some(known), Some(claimed)) {
+fn move_of(view: &DatabaseView, claim: &v1::ClaimRequest) -> Option<v1::Move> {
+    let (known, claimed) = (view.file?, claim.file?);
+    let [known_path, path] =
+        [&view.agent_label, &claim.agent_label].map(|label| label.split_once(':').map(|(_, path)| path));
+    if known.boot != 0 && known.boot == claimed.boot && known_path == path && is_same_file(view.file, claim.file) {
         // A new container has another host name, but a backup that was put back there has not moved.
         return None;
     }
+    if claim.noted.is_some_and(|noted| noted.txid > 0 && noted.lineage != view.head.lineage) {
+        // Somebody has restored another history over it.
+        return None;
+    }
+    let is_place = view.agent_label == claim.agent_label;
     // The original may have moved instead, or the note may be too old to name a place.
     let is_duplicate = !is_place && known.inode != claimed.inode && FollowedCopy::of(claim).is_some();
     claim.moved.or(is_duplicate.then(|| v1::Move { is_duplicate, ..v1::Move::default() }))
@@ -151,13 +159,13 @@ fn find(replica: &Replica, database: &DatabaseName, lineage: Lineage, checksum: 
 }
 
 impl Shared {
-    /// If this cluster has no state of the database, and the one before it followed another copy than the claimed one: the
-    /// label of that copy's agent, or an empty text. Being the first to ask must not make an old copy the newest state.
+    /// The refusal, if this cluster has no state of the database, and the one before it followed another copy than the
+    /// claimed one. Being the first to ask must not make an old copy the newest state.
     pub(super) async fn successor_before_loss(
         &self,
         database: &DatabaseName,
         claim: &v1::ClaimRequest,
-    ) -> Option<String> {
+    ) -> Option<OtherCopy> {
         // The right agent may have claimed the database, and been interrupted during its first transaction.
         let is_undecided = self.replica.database(database).is_none_or(|view| {
             let is_rival = FollowedCopy::of(claim).is_some() && !is_same_file(view.file, claim.file);
@@ -167,8 +175,9 @@ impl Shared {
             return None;
         }
         if let Some(copy) = FollowedCopy::of(claim).filter(|_| !mutant("handovers-ignored")) {
-            match copy.status(&self.fanout.destinations().list(), database).await {
-                CopyStatus::Superseded(label) => return Some(label),
+            let destinations = self.fanout.destinations().list();
+            match copy.status(&destinations, database).await {
+                CopyStatus::Superseded(label) => return Some(refusal(&destinations, database, claim, label).await),
                 // After a loss, this concerns all databases.
                 CopyStatus::Unknown if self.unanswered.lock().fail(false, Instant::now()) => tracing::warn!(
                     %database,
@@ -178,7 +187,7 @@ impl Shared {
                 CopyStatus::Unknown | CopyStatus::Current => {}
             }
         }
-        claim.is_superseded.then(String::new)
+        claim.is_superseded.then(OtherCopy::default)
     }
 
     /// The answer to an agent whose copy the cluster does not follow.
@@ -280,6 +289,8 @@ mod tests {
         let booted = file(1, 7).map(|file| v1::FileId { boot: 3, ..file });
         let put_back = v1::ClaimRequest { file: booted, ..moved(false, 0, 0) };
         assert!(may_follow(&DatabaseView { file: booted, ..view(7) }, &put_back, false), "in a new container");
+        let mounted = v1::ClaimRequest { agent_label: "two:/mnt/app.db".to_owned(), ..put_back };
+        assert!(!may_follow(&DatabaseView { file: booted, ..view(7) }, &mounted, false), "a snapshot next to its disk");
         let unaware = v1::ClaimRequest { file: file(4, 7), moved: None, ..moved(true, 0, 0) };
         assert!(!may_follow(&view(7), &unaware, false), "a duplicate at the place that the original has left");
         let waited = v1::ClaimRequest { is_superseded: true, ..moved(true, 9, 0) };

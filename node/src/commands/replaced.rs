@@ -1,0 +1,81 @@
+//! Notices that a single machine's own data is out of date, before an application starts on it.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+use seawall_host::process;
+use seawall_host::time::Instant;
+use seawall_proto::cluster_uuid;
+use seawall_proto::database_name::DatabaseName;
+use seawall_proto::v1::{Head, State};
+use seawall_server::fanout::has_gone_on;
+use seawall_server::node::Node;
+
+use super::error::CommandError;
+use super::outdated::{LOOKS_AT_ONCE, warn_of_doubt};
+use crate::config::RunConfig;
+
+/// How long destinations may take to show their fences. After that, the first upload finds them.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Fails if another machine has continued a database of this single one, as when a deploy is rolled back to an old disk.
+pub(super) async fn refuse_replaced(config: &RunConfig, node: &Node) -> Result<(), CommandError> {
+    let successor = &node.successor();
+    let is_ours = |name: &DatabaseName| {
+        config.agent.databases.iter().any(|listed| listed.name == *name)
+            || config.agent.searches.iter().any(|search| search.may_find(name))
+    };
+    let names: Vec<DatabaseName> = node.replica().databases().into_iter().filter(is_ours).collect();
+    let deadline = Instant::now() + LOOK_TIMEOUT;
+    let mut looks = stream::iter(&names)
+        .map(async |name| (successor.replaced_by(name, deadline).await, name))
+        .buffer_unordered(LOOKS_AT_ONCE);
+    let mut silent = None;
+    while let Some((answer, name)) = looks.next().await {
+        match answer {
+            Ok(Some(by)) => return Err(out_of_date(config, name, &format!("{by}, and has committed since"))),
+            Ok(None) => {}
+            Err(cause) => silent = silent.or(Some((name, cause))),
+        }
+    }
+    if let Some((database, cause)) = silent {
+        warn_of_doubt(database, &cause);
+    } else if let Some((name, original)) = cloned_from(node, &names).await {
+        return Err(out_of_date(config, name, &format!("this is a copy of {original}, which has committed since")));
+    }
+    Ok(())
+}
+
+/// A database that this node got under another host name, and of which destinations have more, with its agent's label.
+/// Under the same name, the machine was rolled back, and goes on from there.
+///
+/// Every new container has another name, so this only looks at the databases that changed last.
+async fn cloned_from<'a>(node: &Node, names: &'a [DatabaseName]) -> Option<(&'a DatabaseName, String)> {
+    let replica = node.replica();
+    // A recovered node may lack commits. Any node may not have applied its own log yet.
+    if cluster_uuid::is_recovered(&replica.cluster_uuid()) || !replica.catch_up(LOOK_TIMEOUT).await {
+        return None;
+    }
+    let here = format!("{}:", process::host_name());
+    let views = names.iter().filter_map(|name| Some((name, replica.database(name)?)));
+    let mut foreign: Vec<_> = views.filter(|(_, view)| !view.agent_label.starts_with(&here)).collect();
+    foreign.sort_by_key(|(_, view)| Reverse(view.head.commit_time_ms));
+    let (destinations, deadline) = (&node.destinations().list(), Instant::now() + LOOK_TIMEOUT);
+    let looks = foreign.into_iter().take(LOOKS_AT_ONCE).map(async |(name, view)| {
+        let Head { lineage, txid, checksum, .. } = view.head;
+        let state = State { lineage, txid, checksum, fenced: false };
+        has_gone_on(destinations, name, state, deadline).await.then_some((name, view.agent_label))
+    });
+    join_all(looks).await.into_iter().flatten().next()
+}
+
+fn out_of_date(config: &RunConfig, name: &DatabaseName, cause: &str) -> CommandError {
+    CommandError::failure(format!(
+        "the application was not started, because `{name}` is out of date here: {cause}. To continue with the newest \
+         state, move {directory} and all databases aside: the others may be out of date too. To keep these copies \
+         instead, stop the other machine, delete only {directory}, and start once with --new-lineage for each database",
+        directory = config.node.data_dir.display()
+    ))
+}
