@@ -68,15 +68,14 @@ pub(super) async fn watch_raft_status(raft: Raft, live: Arc<LiveState>) {
     }
     // Raft reports why it stops, unless it panicked. A node without Raft only looks alive.
     let last = raft.metrics().borrow_watched().running_state.clone();
-    match last {
-        Ok(()) => {
-            // If the whole runtime shuts down, this task ends here.
-            time::sleep(LAST_WORD).await;
-            process::halt("consensus ended without an error: it must have panicked");
-        }
-        Err(Fatal::Stopped) => {}
-        Err(fatal) => process::halt(&format!("consensus stopped: {fatal}")),
-    }
+    let reason = match last {
+        Ok(()) => "consensus ended without an error: it must have panicked".to_owned(),
+        Err(Fatal::Stopped) => return,
+        Err(fatal) => format!("consensus stopped: {fatal}"),
+    };
+    // If the whole runtime shuts down, Raft may see some of its tasks vanish. This one ends here then.
+    time::sleep(LAST_WORD).await;
+    process::halt(&reason);
 }
 
 /// Whether a leader has had no answer from a majority for [`CUT_OFF`].

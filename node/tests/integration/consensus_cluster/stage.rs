@@ -104,7 +104,8 @@ impl Node {
     /// Simulates a power failure, except that the operating system loses nothing.
     pub fn kill(&mut self) {
         let Running { runtime, released, consensus, replica, images, fold_task, server } = self.running.take().unwrap();
-        runtime.shutdown_background();
+        // A task that still ran when its files or other parts were gone would halt this whole process.
+        runtime.shutdown_timeout(Duration::from_secs(5));
         drop((released, consensus, replica, images, fold_task, server));
     }
 
