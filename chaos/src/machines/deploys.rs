@@ -76,6 +76,8 @@ pub(super) struct Deploys<'a> {
     /// How many ever did.
     begun: usize,
     deploys: u32,
+    /// The last deploy started two machines at once, so either may have taken over from the other.
+    was_double: bool,
 }
 
 impl<'a> Deploys<'a> {
@@ -84,7 +86,7 @@ impl<'a> Deploys<'a> {
     /// # Errors
     /// It cannot be started.
     pub(super) fn begin(stage: &'a Stage, rng: StdRng) -> anyhow::Result<Self> {
-        let mut deploys = Self { stage, rng, running: Vec::new(), begun: 0, deploys: 0 };
+        let mut deploys = Self { stage, rng, running: Vec::new(), begun: 0, deploys: 0, was_double: false };
         let first = deploys.prepare()?;
         create_database(&first.database())?;
         first.service.start()?;
@@ -100,7 +102,8 @@ impl<'a> Deploys<'a> {
     /// The harness itself fails at something.
     pub(super) fn deploy(&mut self, say: Say<'_>) -> anyhow::Result<()> {
         self.deploys += 1;
-        let (stage, fault, deploy) = (self.stage, self.deploys, Deploy::draw(&mut self.rng));
+        let (stage, fault, deploy) = (self.stage, self.deploys, Deploy::draw(&mut self.rng, self.was_double));
+        self.was_double = deploy.is_double;
         let old = self.running.last().context("the last machine always stays")?;
         let what = format!("deploy: {} {deploy}", old.service.name());
         say(&what);
@@ -231,7 +234,8 @@ fn set_away((kind, destination): Place<'_>, is_away: bool) -> io::Result<()> {
 }
 
 impl Deploy {
-    fn draw(rng: &mut impl Rng) -> Self {
+    /// One of two machines that began at once is never restarted: if it was replaced, it rightly refuses to start.
+    fn draw(rng: &mut impl Rng, after_double: bool) -> Self {
         let fates = [Fate::Writes, Fate::Hangs, Fate::Restarts, Fate::Ends, Fate::Dies];
         let fate = fates[rng.random_range(0..fates.len())];
         let [fails_after, outage, overlap] =
@@ -239,11 +243,11 @@ impl Deploy {
         let [is_double, fails, has_outage, restarts, is_place_away] =
             [0.2, 0.25, 0.3, 0.2, 0.3].map(|chance| rng.random_bool(chance));
         Self {
-            fate,
+            fate: if after_double && fate == Fate::Restarts { Fate::Writes } else { fate },
             is_double,
             fails_after: fails.then_some(fails_after),
             outage: has_outage.then_some(outage),
-            restarts,
+            restarts: restarts && !is_double,
             is_place_away,
             overlap,
         }
@@ -282,7 +286,7 @@ mod tests {
     #[test]
     fn everything_happens_in_some_deploy() {
         let mut rng = StdRng::seed_from_u64(1);
-        let deploys: Vec<Deploy> = (0..100).map(|_| Deploy::draw(&mut rng)).collect();
+        let deploys: Vec<Deploy> = (0..100).map(|_| Deploy::draw(&mut rng, false)).collect();
         assert_eq!(deploys.iter().map(|deploy| deploy.fate).collect::<BTreeSet<_>>().len(), 5);
         let said: String = deploys.iter().map(|deploy| format!("{deploy}\n")).collect();
         for what in ["two machines", "attempt is killed", "away at first", "new machine is", "away later"] {
