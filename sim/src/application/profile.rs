@@ -18,7 +18,7 @@ pub enum Action {
     Delete,
     /// Deletes most rows.
     Clear,
-    /// Changes every row. Only floods do this; it is never drawn as a single action.
+    /// Changes every row but that of `Load`. Only floods do this; it is never drawn as a single action.
     Rewrite,
     /// Replaces one row with this many bytes, in one large transaction. It is never drawn either.
     Load(u32),

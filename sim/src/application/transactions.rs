@@ -160,7 +160,7 @@ fn write(action: Action, connection: &Connection, profile: &Profile, random: &mu
         Action::Rewrite => {
             // SQLite draws the bodies with its seeded generator.
             let sql = "UPDATE item SET revision = revision + 1, body = randomblob(max(length(body),
-                ?1 / (SELECT count(*) FROM item)))";
+                ?1 / (SELECT count(*) FROM item))) WHERE id >= 0";
             connection.prepare_cached(sql)?.execute([REWRITTEN_BYTES])?;
             Ok(())
         }
