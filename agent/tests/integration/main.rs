@@ -2,7 +2,9 @@
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, unreachable_pub)]
 
 mod capture;
+mod interference;
 mod lives;
+mod resuming;
 mod shipping;
 mod support;
 mod torture;
