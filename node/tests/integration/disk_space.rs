@@ -15,7 +15,7 @@ use seawall_proto::v1::append_request::Message;
 use seawall_proto::v1::ingest_client::IngestClient;
 use testkit::random::Random;
 
-use crate::support::{Cluster, alone, wait_for};
+use crate::support::{Cluster, alone, may_unshare, wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// The size of a row in bytes.
@@ -221,17 +221,13 @@ fn in_namespace(test: &str, body: fn()) {
     if std::env::var_os(INSIDE).is_some() {
         return body();
     }
-    let unshare = || {
-        let mut unshare = Command::new("unshare");
-        unshare.args(["--user", "--map-root-user", "--mount"]).stdin(Stdio::null());
-        unshare
-    };
-    // Most containers do not allow this, but CI must.
-    let is_allowed = unshare().arg("true").output().is_ok_and(|output| output.status.success());
-    if !is_allowed && std::env::var_os("CI").is_none() {
-        return eprintln!("skipped: user and mount namespaces are not allowed here");
+    let options = ["--user", "--map-root-user", "--mount"];
+    if !may_unshare(&options) {
+        return;
     }
-    let output = unshare()
+    let output = Command::new("unshare")
+        .args(options)
+        .stdin(Stdio::null())
         .arg(std::env::current_exe().unwrap())
         .args(alone(module_path!(), test))
         .env(INSIDE, "1")

@@ -120,15 +120,20 @@ fn copy_with(from: &Path, contents: &[u8]) -> tempfile::TempDir {
     dir
 }
 
-/// Opens the log file. Sometimes, it also checks that the log can be written and read again afterwards.
-async fn open(dir: &Path, options: LogOptions, at: usize) -> Result<Answers, String> {
+/// Opens the log file, and reads all of it.
+async fn read(dir: &Path, options: LogOptions) -> Result<(LogFile, Answers), String> {
     let path = dir.to_owned();
-    let read = disk::together(async move {
+    let reading = disk::together(async move {
         let log = LogFile::open(&path, options).await.map_err(|error| error.to_string())?;
         let found = answers(&log).await.map_err(|error| error.to_string())?;
-        Ok::<_, String>((log, found))
+        Ok((log, found))
     });
-    let (log, found) = read.await?;
+    reading.await
+}
+
+/// Opens the log file. Sometimes, it also checks that the log can be written and read again afterwards.
+async fn open(dir: &Path, options: LogOptions, at: usize) -> Result<Answers, String> {
+    let (log, found) = read(dir, options).await?;
     if !at.is_multiple_of(8) {
         return Ok(found);
     }
@@ -339,21 +344,15 @@ async fn every_changed_byte_of_a_sealed_piece_is_refused_or_does_no_harm() {
             let mut contents = whole.clone();
             contents[at] ^= 1 << (at % 8);
             fs::write(name, &contents).unwrap();
-            match LogFile::open(dir.path(), options).await {
+            match read(dir.path(), options).await {
+                Ok((_, found)) => {
+                    assert_eq!(found, known, "byte {at} of {}", name.display());
+                    harmless += 1;
+                }
                 Err(error) => {
-                    assert!(error.to_string().contains("damaged"), "{error}");
+                    assert!(error.contains("damaged"), "{error}");
                     refused += 1;
                 }
-                Ok(log) => match answers(&log).await {
-                    Ok(found) => {
-                        assert_eq!(found, known, "byte {at} of {}", name.display());
-                        harmless += 1;
-                    }
-                    Err(error) => {
-                        assert!(error.to_string().contains("damaged"), "{error}");
-                        refused += 1;
-                    }
-                },
             }
         }
         for cut in (0..whole.len()).step_by(5) {

@@ -8,6 +8,7 @@
 
 mod agents_watched;
 mod alerts;
+mod backup_verification;
 mod bad_input;
 mod base_lineage;
 mod cli_commands;
@@ -58,7 +59,6 @@ mod status_page;
 mod support;
 mod take_over;
 mod vanishing_disks;
-mod verification;
 mod which_cluster;
 mod whole_destinations;
 mod witness;

@@ -10,7 +10,7 @@ use rusqlite::config::DbConfig;
 use seawall_host::real::free_port;
 
 use crate::support::application::{self, Contents};
-use crate::support::{Process, seawall, stdout, wait_for};
+use crate::support::{Process, may_unshare, seawall, stdout, wait_for};
 
 const SEED: u64 = 11;
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -276,9 +276,8 @@ fn an_application_does_not_outlive_what_backs_it_up() {
 #[test]
 fn the_first_process_of_a_container_waits_for_whoever_has_a_process_group_of_its_own() {
     let inside = ["--user", "--map-root-user", "--pid", "--fork", "--mount-proc"];
-    let is_allowed = Command::new("unshare").args(inside).arg("true").output();
-    if !is_allowed.is_ok_and(|output| output.status.success()) && std::env::var_os("CI").is_none() {
-        return eprintln!("skipped: user and process namespaces are not allowed here");
+    if !may_unshare(&inside) {
+        return;
     }
     let directory = tempfile::tempdir().unwrap();
     let child = Command::new("unshare")

@@ -26,6 +26,16 @@ pub fn alone(module: &str, test: &str) -> [String; 3] {
     [format!("{module}::{test}"), "--exact".to_owned(), "--nocapture".to_owned()]
 }
 
+/// Whether to run a test that needs `unshare` with these options. Most containers do not allow it, but CI must.
+pub fn may_unshare(options: &[&str]) -> bool {
+    let probe = Command::new("unshare").args(options).arg("true").output();
+    let may = probe.is_ok_and(|output| output.status.success()) || std::env::var_os("CI").is_some();
+    if !may {
+        eprintln!("skipped: `unshare {}` is not allowed here", options.join(" "));
+    }
+    may
+}
+
 /// A process that is killed when dropped.
 pub struct Process {
     child: Child,
