@@ -241,9 +241,9 @@ impl Agent {
 
 /// Records in the files of these databases how far they were shipped, in case they are about to move.
 fn note_stops<'a>(databases: impl Iterator<Item = &'a DatabaseHandle>) -> BoxFuture<'static, ()> {
-    let heads: Vec<_> = databases.map(|it| (it.path.clone(), it.status().head)).collect();
+    let files: Vec<_> = databases.map(|it| (it.path.clone(), Arc::clone(&it.shared))).collect();
     Box::pin(async move {
-        let noting = task::blocking(move || heads.iter().for_each(|(path, head)| ship::note_stop(path, *head)));
+        let noting = task::blocking(move || files.iter().for_each(|(path, shared)| ship::note_stop(path, shared)));
         _ = time::timeout(RELEASE_TIMEOUT, noting).await;
     })
 }

@@ -4,12 +4,6 @@ use prost::Message;
 
 use crate::v1::{FileNote, Move};
 
-/// An agent renews [`FileNote::current_at_ms`] when it ships a commit that is this much later.
-pub const RENEW_AFTER_MS: i64 = 10_000;
-/// How far [`FileNote::current_at_ms`] may lag behind the commits of the file. An agent may check it just before it is
-/// due, and a power cut may undo the last 30 seconds of changes to attributes.
-pub const MAX_LAG_MS: i64 = 60_000;
-
 impl FileNote {
     /// The note in the value of the attribute [`FILE_NOTE`](crate::FILE_NOTE); an empty one if there is no valid note.
     pub fn from_attribute(value: Option<Vec<u8>>) -> Self {
@@ -24,6 +18,7 @@ impl FileNote {
             is_duplicate: self.inode != actual.inode || is_recreated,
             stopped_at: self.stopped_at,
             current_at_ms: self.current_at_ms,
+            reached: None,
         })
     }
 }

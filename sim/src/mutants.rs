@@ -201,7 +201,7 @@ pub const MUTANTS: &[Mutant] = &[
     ),
     mutant(
         "snapshot-taken-for-its-disk",
-        "The leader follows an old snapshot of a disk on another host while the agent of the original is away.",
+        "The leader follows a snapshot of a disk on another host while the agent of the original is away.",
         "An old copy from another host does not become the newest state",
     ),
     mutant(

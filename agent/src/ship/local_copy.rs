@@ -2,19 +2,26 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use prost::Message;
 use seawall_host::local::{self, Stat};
+use seawall_host::time;
 use seawall_proto::FILE_NOTE;
 use seawall_proto::checksum::Checksum;
-use seawall_proto::file_note::RENEW_AFTER_MS;
-use seawall_proto::position::{PageNumber, Position};
+use seawall_proto::position::PageNumber;
+use seawall_proto::state::PageVector;
 use seawall_proto::v1::claim_response::Granted;
-use seawall_proto::v1::{ClaimRequest, FileId, FileNote, Move, State};
+use seawall_proto::v1::{ClaimRequest, FileId, FileNote, Head, Move, State};
 
+use super::shared::Shared;
 use super::source::{NO_HEAD, Source};
 use crate::AgentSizes;
-use crate::capture::Capture;
+use crate::capture::{Capture, CaptureError, Resumption};
+
+/// How often to try a database that is locked, and the pause in between.
+const BUSY_ATTEMPTS: u32 = 500;
+const BUSY_PAUSE: Duration = Duration::from_millis(2);
 
 /// What tells a database's file from other copies of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,9 +39,10 @@ impl LocalCopy {
         let unplaced = Self { file: None, noted: note.state, moved: None, stopped_at: note.stopped_at };
         let (Ok(Some(stat)), Ok(file_system)) = (local::stat(path), local::file_system(path)) else { return unplaced };
         let (inode, copy, machine) = (stat.identity.inode, note.copy, machine());
+        let actual = whereabouts(&stat, machine, label);
         let boot = local::boot_id().map_or(0, |id| hash(&id));
         let file = Some(FileId { file_system, inode, copy, machine, boot, former_copy: 0 });
-        Self { file, moved: note.moved_to(&whereabouts(&stat, label)), ..unplaced }
+        Self { file, moved: note.moved_to(&actual), ..unplaced }
     }
 
     /// The part of a claim that describes the file.
@@ -47,6 +55,18 @@ impl LocalCopy {
         self.noted.filter(|noted| noted.txid > 0 && noted.txid == self.stopped_at && !noted.fenced)
     }
 
+    /// The same file, if it is on a disk that has moved, and has reached `head`. Its WAL is the better witness, because a
+    /// crash may leave the note behind the commits, or ahead of them.
+    pub fn at_or_after(self, path: &Path, head: &Head) -> Option<Self> {
+        let moved = self.moved.filter(|moved| !moved.is_duplicate)?;
+        let has_reached = match find_in_wal(path, head)? {
+            Resumption::Continued => true,
+            Resumption::LostTail => false,
+            Resumption::OtherWal => read_note(path).acknowledged == head.checksum,
+        };
+        has_reached.then_some(Self { moved: Some(Move { reached: Some(head.checksum), ..moved }), ..self })
+    }
+
     /// Reads all of the database at `path`; `None` if it cannot be read now.
     pub fn checksum(path: &Path) -> Option<Checksum> {
         let capture = Capture::open(path, Arc::default()).ok()?;
@@ -55,9 +75,24 @@ impl LocalCopy {
     }
 }
 
+/// Looks for the commit of `head` in the WAL of the database at `path`; `None` if that cannot be read.
+fn find_in_wal(path: &Path, head: &Head) -> Option<Resumption> {
+    let Some(position) = &head.wal else { return Some(Resumption::OtherWal) };
+    let mut capture = Capture::open(path, Arc::default()).ok()?;
+    // After a crash, an application may be recovering the WAL.
+    for _ in 0..BUSY_ATTEMPTS {
+        match capture.attach() {
+            Ok(()) => return capture.resume(position, &PageVector::new(capture.page_size())).ok(),
+            Err(CaptureError::Busy) => time::blocking_sleep(BUSY_PAUSE),
+            Err(_) => break,
+        }
+    }
+    None
+}
+
 /// A note that only says which file it is, and where.
-fn whereabouts(stat: &Stat, label: &str) -> FileNote {
-    let place = hash(&[&machine().to_le_bytes(), label.as_bytes()].concat());
+fn whereabouts(stat: &Stat, machine: u64, label: &str) -> FileNote {
+    let place = hash(&[&machine.to_le_bytes(), label.as_bytes()].concat());
     FileNote { place, inode: stat.identity.inode, created_ns: stat.created_ns, ..FileNote::default() }
 }
 
@@ -87,22 +122,26 @@ pub(super) fn note_claim(path: &Path, label: &str, granted: &Granted) {
     let state = Some(State { lineage: head.lineage, ..State::default() });
     // Commit times never go back, but clocks may.
     let (copy, current_at_ms) = (granted.copy, granted.cluster_time_ms.max(head.commit_time_ms));
-    write_note(path, &FileNote { copy, state, current_at_ms, ..whereabouts(&stat, label) });
+    let here = whereabouts(&stat, machine(), label);
+    write_note(path, &FileNote { copy, state, current_at_ms, acknowledged: head.checksum, ..here });
 }
 
-/// Records in the file at `path` that it has a commit of this time, unless its note is recent.
-pub(super) fn renew_note(path: &Path, commit_time_ms: i64) {
+/// Records in the file at `path` that the cluster has acknowledged `state`, a commit of about this time.
+pub(super) fn renew_note(path: &Path, shared: &Shared, state: Checksum, commit_time_ms: i64) {
+    let _alone = shared.note.lock();
     let note = read_note(path);
-    if note.place != 0 && commit_time_ms.saturating_sub(note.current_at_ms) >= RENEW_AFTER_MS {
-        write_note(path, &FileNote { current_at_ms: commit_time_ms, ..note });
+    if note.place != 0 {
+        let current_at_ms = commit_time_ms.max(note.current_at_ms);
+        write_note(path, &FileNote { acknowledged: state.0, current_at_ms, ..note });
     }
 }
 
-/// Records in the file at `path` that it was shipped up to `head` when the agent stopped, so that a copy made from now on
-/// can take its place.
-pub(crate) fn note_stop(path: &Path, head: Position) {
+/// Records in the file at `path` how far it was shipped when the agent stopped, so that a copy made from now on can
+/// take its place.
+pub(crate) fn note_stop(path: &Path, shared: &Shared) {
+    let (_alone, head) = (shared.note.lock(), shared.status().head);
     let note = read_note(path);
     if note.state == Some(State { lineage: head.lineage.0, ..State::default() }) {
-        write_note(path, &FileNote { stopped_at: head.txid.0, ..note });
+        write_note(path, &FileNote { stopped_at: head.txid.0, acknowledged: head.checksum.0, ..note });
     }
 }

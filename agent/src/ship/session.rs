@@ -92,8 +92,12 @@ pub(super) struct Session<'a> {
     warned: bool,
     /// When something was last committed during this claim, apart from what it started with.
     used: Option<Instant>,
-    /// The time of the last commit for which the file's note was checked.
-    noted_ms: Option<i64>,
+    /// The time of the last commit that was captured, in milliseconds since 1970.
+    commit_time_ms: i64,
+    /// The state in the file's note.
+    noted: Position,
+    /// When the note may be renewed again.
+    next_note: Instant,
 }
 
 enum Event {
@@ -140,7 +144,9 @@ impl<'a> Session<'a> {
             scrub_next: None,
             warned: false,
             used: None,
-            noted_ms: None,
+            commit_time_ms: 0,
+            noted: head,
+            next_note: now,
         }
     }
 
@@ -172,9 +178,13 @@ impl<'a> Session<'a> {
         }
         if self.link.is_none() {
             self.keep_wal();
+            // Connecting may take long.
+            self.next_note = Instant::now();
+            self.keep_note_current().await?;
             self.connect().await?;
         }
         self.drain().await?;
+        self.keep_note_current().await?;
         if self.link.is_none() {
             return Ok(());
         }
@@ -206,7 +216,7 @@ impl<'a> Session<'a> {
         for piece in step.pieces {
             let ends = piece.end.is_some();
             if let Some(end) = &piece.end {
-                self.keep_note_current(end.summary.last_commit_time_ms).await?;
+                self.commit_time_ms = end.summary.last_commit_time_ms;
             }
             for part in self.outbox.add(piece) {
                 self.count_bytes(part.payload.len());
@@ -266,7 +276,8 @@ impl<'a> Session<'a> {
 
     /// Ends this session if nobody has the database open and nothing is left to do.
     fn suspend(&self) -> Result<(), End> {
-        let is_done = self.caught_up && self.outbox.segments() == 0 && self.waiting.is_empty();
+        let is_shipped = self.caught_up && self.outbox.segments() == 0;
+        let is_done = is_shipped && self.noted == self.head && self.waiting.is_empty();
         if !is_done || self.used.is_some_and(|at| at.elapsed() < IDLE_TIMEOUT) {
             return Ok(());
         }

@@ -19,6 +19,8 @@ pub(crate) struct Shared {
     status: Mutex<DatabaseStatus>,
     requests: Mutex<Requests>,
     pub(super) requested: Notify,
+    /// Held while the note in the file is read, changed and written.
+    pub(super) note: Mutex<()>,
 }
 
 #[derive(Default)]

@@ -6,7 +6,6 @@ mod failures;
 pub mod fanout;
 mod gauges;
 pub mod http;
-mod last_change;
 pub mod node;
 mod readiness;
 pub mod restore;

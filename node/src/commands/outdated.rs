@@ -11,7 +11,7 @@ use seawall_host::task;
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Lineage, Txid};
-use seawall_proto::v1::{ClaimRequest, State};
+use seawall_proto::v1::{ClaimRequest, Head, State};
 use seawall_replica::consensus::Replica;
 use seawall_replica::state::DatabaseView;
 use seawall_server::fanout::{CopyStatus, FollowedCopy, has_gone_on};
@@ -71,10 +71,16 @@ impl<F: AsyncFn() -> bool> Judge<'_, F> {
         if is_blank(path).await.unwrap_or(false) {
             return Verdict::Replaceable;
         }
+        let head = self.node.replica().database(name).map(|view| view.head).filter(|head| head.txid > 0);
+        if let Some(newer) = at_or_after(copy, path, head.clone()).await {
+            claim.moved = newer.claim().moved;
+            if self.status(name, &claim, restored, deadline).await == CopyStatus::Current {
+                return Verdict::KnownByContent;
+            }
+        }
         // Like the agent, this reads a file only if nothing else speaks for it.
         claim.checksum = checksum_of(path).await;
         // What somebody has restored from another database's backup is not ours to replace.
-        let head = self.node.replica().database(name).map(|view| view.head).filter(|head| head.txid > 0);
         let is_in_history = |state: State| {
             claim.checksum == Some(state.checksum) && head.is_none_or(|head| head.lineage == state.lineage)
         };
@@ -189,6 +195,11 @@ fn status_in(replica: &Replica, name: &DatabaseName, view: DatabaseView, claim: 
 async fn copy_at(path: &Path) -> Option<LocalCopy> {
     let path = path.to_owned();
     task::blocking(move || LocalCopy::at(&path, &label_of(&path))).await.ok()
+}
+
+async fn at_or_after(copy: LocalCopy, path: &Path, head: Option<Head>) -> Option<LocalCopy> {
+    let (path, head) = (path.to_owned(), head?);
+    task::blocking(move || copy.at_or_after(&path, &head)).await.ok()?
 }
 
 async fn checksum_of(path: &Path) -> Option<u64> {

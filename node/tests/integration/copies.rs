@@ -12,7 +12,7 @@ use seawall_proto::v1::FileNote;
 
 use crate::lineages::{SEED, compare};
 use crate::support::application::{self, Contents};
-use crate::support::{Cluster, seawall, seawall_in, stdout, wait_for};
+use crate::support::{Cluster, may_unshare, seawall, seawall_in, stdout, wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -26,13 +26,13 @@ fn stopped() -> (Cluster, PathBuf) {
     (cluster, database)
 }
 
-/// Copies a database with its note.
+/// Copies a database with its note. A file at `copy` keeps its inode.
 fn duplicate(original: &Path, copy: PathBuf) -> PathBuf {
     let wal = |database: &Path| PathBuf::from(format!("{}-wal", database.display()));
     if wal(original).exists() {
         fs::copy(wal(original), wal(&copy)).unwrap();
     }
-    stdout(&Command::new("cp").arg("-a").args([original, &copy]).output().unwrap());
+    stdout(&Command::new("cp").args(["-a", "--no-preserve=links"]).args([original, &copy]).output().unwrap());
     copy
 }
 
@@ -145,25 +145,76 @@ fn after_a_loss_a_salvaged_duplicate_is_followed_but_not_one_with_an_earlier_sta
     ship(&mut cluster, &salvaged, 5);
 }
 
+/// Turns the file at `original` into one on a disk in another machine: it keeps its inode, but has another path, and
+/// the content and the note of `snapshot`.
+fn mount(cluster: &Cluster, original: &Path, snapshot: &Path, name: &str) -> PathBuf {
+    let mounted = cluster.path(name);
+    fs::hard_link(original, &mounted).unwrap();
+    let mounted = duplicate(snapshot, mounted);
+    assert_eq!(note_of(&mounted).inode, local::stat(&mounted).unwrap().unwrap().identity.inode);
+    mounted
+}
+
+/// Waits until the note of `database` has the newest state.
+fn wait_for_note(cluster: &Cluster, database: &Path) {
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    let receipt = cluster.sync("app", "quorum", "60s").unwrap();
+    wait_for("the note", TIMEOUT, || receipt["checksum"] == format!("{:016x}", note_of(database).acknowledged));
+}
+
 #[test]
-fn a_disk_that_has_moved_is_followed_but_an_old_snapshot_of_it_is_not() {
+fn a_disk_that_has_moved_is_followed_but_a_snapshot_from_a_moment_before_is_not() {
     let (mut cluster, database) = stopped();
     ship(&mut cluster, &database, 5);
+    wait_for_note(&cluster, &database);
+    let snapshot = duplicate(&database, cluster.path("snapshot.db"));
+    application::write(&database, SEED, Some(1));
+    wait_for_note(&cluster, &database);
     cluster.take_agent().kill();
     application::write(&database, SEED, Some(5));
-    // On a disk in another machine, or on its snapshot, the note is about the very file that has it.
-    let moved = duplicate(&database, cluster.path("moved.db"));
-    let stat = local::stat(&moved).unwrap().unwrap();
-    let recent = FileNote { inode: stat.identity.inode, created_ns: stat.created_ns, ..note_of(&moved) };
-    let old = FileNote { current_at_ms: recent.current_at_ms - 3_600_000, ..recent };
+    let disk = duplicate(&database, cluster.path("disk.db"));
 
-    local::set_attribute(&moved, FILE_NOTE, &old.encode_to_vec()).unwrap();
-    assert_refused(&mut cluster, &moved);
+    let clone = mount(&cluster, &database, &snapshot, "clone.db");
+    let refusal = assert_refused(&mut cluster, &clone);
+    assert!(refusal.contains("but this file is at txid"), "{refusal}");
+    application::write(&clone, SEED, Some(3));
+    assert_refused(&mut cluster, &clone);
+
     cluster.lose_nodes();
     cluster.start_nodes();
-    assert_refused(&mut cluster, &moved);
-    local::set_attribute(&moved, FILE_NOTE, &recent.encode_to_vec()).unwrap();
+    let clone = mount(&cluster, &database, &snapshot, "second-clone.db");
+    assert_refused(&mut cluster, &clone);
+    let moved = mount(&cluster, &database, &disk, "moved.db");
     ship(&mut cluster, &moved, 5);
+}
+
+#[test]
+fn a_disk_that_moves_after_a_power_cut_is_followed_only_if_it_has_the_last_commit() {
+    let (mut cluster, database) = stopped();
+    let connection = rusqlite::Connection::open(&database).unwrap();
+    connection.execute_batch("CREATE TABLE t(a)").unwrap();
+    cluster.start_agent();
+    wait_for_note(&cluster, &database);
+    let lost_tail = duplicate(&database, cluster.path("lost-tail.db"));
+    connection.execute_batch("INSERT INTO t VALUES ('acknowledged')").unwrap();
+    wait_for_note(&cluster, &database);
+    cluster.take_agent().kill();
+    connection.execute_batch("INSERT INTO t VALUES ('not shipped')").unwrap();
+    let synced = duplicate(&database, cluster.path("synced.db"));
+    // Either the WAL has reached the disk, or the note.
+    for (file, note) in [(&synced, note_of(&lost_tail)), (&lost_tail, note_of(&synced))] {
+        local::set_attribute(file, FILE_NOTE, &note.encode_to_vec()).unwrap();
+    }
+    drop(connection);
+
+    let moved = mount(&cluster, &database, &lost_tail, "first.db");
+    assert_refused(&mut cluster, &moved);
+    cluster.move_database(mount(&cluster, &database, &synced, "second.db"));
+    cluster.start_agent();
+    cluster.sync_until_done("app", "quorum", TIMEOUT);
+    let restored = cluster.restore(&format!("seawall://{}/app", cluster.addresses()), &[]).unwrap();
+    let count = rusqlite::Connection::open(restored).unwrap().query_row("SELECT count(*) FROM t", [], |row| row.get(0));
+    assert_eq!(count, Ok(2));
 }
 
 #[test]
@@ -191,16 +242,18 @@ fn the_agent_renews_the_note_without_taking_that_for_a_change_of_the_file() {
     cluster.start_agent();
     let commit = || {
         connection.execute_batch("INSERT INTO ballast VALUES (1)").unwrap();
-        cluster.sync_until_done("app", "quorum", TIMEOUT);
+        wait_for_note(&cluster, &database);
     };
     commit();
     let (claimed, logged) = (note_of(&database), cluster.log_of("agent").len());
-    wait_for("a newer note", TIMEOUT, || {
-        commit();
-        note_of(&database).current_at_ms > claimed.current_at_ms
-    });
     commit();
-    assert_eq!(FileNote { current_at_ms: claimed.current_at_ms, ..note_of(&database) }, claimed);
+    commit();
+    let renewed = note_of(&database);
+    assert!(renewed.current_at_ms > claimed.current_at_ms);
+    assert_eq!(
+        FileNote { current_at_ms: claimed.current_at_ms, acknowledged: claimed.acknowledged, ..renewed },
+        claimed
+    );
     let log = cluster.log_of("agent").split_off(logged);
     assert!(!log.contains("comparing"), "{log}");
 }
@@ -271,10 +324,8 @@ fn a_file_that_was_restored_before_the_last_commits_is_replaced_unless_it_has_it
 #[test]
 fn the_application_does_not_start_on_an_old_clone_of_a_whole_disk_under_another_name() {
     let unshare = ["--user", "--map-root-user", "--uts"];
-    // Most containers do not allow this, but CI must.
-    let is_allowed = Command::new("unshare").args(unshare).arg("true").output().is_ok_and(|it| it.status.success());
-    if !is_allowed && std::env::var_os("CI").is_none() {
-        return eprintln!("skipped: user namespaces are not allowed here");
+    if !may_unshare(&unshare) {
+        return;
     }
     let directory = tempfile::tempdir().unwrap();
     let (disk, clone) = (directory.path().join("disk"), directory.path().join("clone"));

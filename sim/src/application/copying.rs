@@ -8,7 +8,7 @@ use seawall_host::local;
 use seawall_proto::FILE_NOTE;
 use seawall_proto::v1::FileNote;
 
-/// The age of a snapshot, in milliseconds.
+/// The age of an old snapshot, in milliseconds.
 const SNAPSHOT_AGE_MS: i64 = 86_400_000;
 
 /// What a copy of a database's file stands for.
@@ -18,8 +18,10 @@ pub enum Copying {
     Plain,
     /// It was made with `cp -a`.
     Duplicate,
-    /// It is on a disk that was made from last night's snapshot.
+    /// It is on a disk that was made from a snapshot of this moment.
     Snapshot,
+    /// It is on a disk that was made from last night's snapshot.
+    OldSnapshot,
     /// It is the original, still on its host, and the application goes on with a copy.
     LeftBehind,
 }
@@ -33,15 +35,14 @@ impl Copying {
         let Some(value) = local::attribute(original, FILE_NOTE) else { return Ok(()) };
         let note = FileNote::from_attribute(Some(value));
         let stat = local::stat(copy)?.ok_or(io::ErrorKind::NotFound)?;
+        let snapshot = FileNote { inode: stat.identity.inode, created_ns: stat.created_ns, ..note };
         let note = match self {
             Self::Plain => return Ok(()),
             Self::Duplicate => note,
-            Self::Snapshot => FileNote {
-                inode: stat.identity.inode,
-                created_ns: stat.created_ns,
-                current_at_ms: note.current_at_ms - SNAPSHOT_AGE_MS,
-                ..note
-            },
+            Self::Snapshot => snapshot,
+            Self::OldSnapshot => {
+                FileNote { current_at_ms: note.current_at_ms - SNAPSHOT_AGE_MS, acknowledged: 0, ..snapshot }
+            }
             Self::LeftBehind => FileNote { place: 0, ..note },
         };
         local::set_attribute(copy, FILE_NOTE, &note.encode_to_vec())

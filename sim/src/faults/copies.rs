@@ -8,7 +8,9 @@ use super::hosts::any_host;
 use super::{draw, strike, wait};
 use crate::application::copying::Copying;
 use crate::application::machine::MachineDeath;
+use crate::application::source::Source;
 use crate::application::sqlite::SourceError;
+use crate::oracles::acknowledged_is_kept::Acknowledgement;
 use crate::stage::{Host, Stage};
 use crate::world;
 
@@ -50,11 +52,17 @@ async fn elsewhere(stage: &Stage, host: &Host) -> Result<(), SourceError> {
     if !host.acknowledgements.all().iter().any(|acknowledged| acknowledged.database == name) {
         return Ok(());
     }
-    let path = host.application.copy_elsewhere(source)?;
     let ways = [Copying::Plain, Copying::Duplicate, Copying::Snapshot];
     let (alone, copying) = draw(|random| (random.chance(0.5), ways[random.index(ways.len())]));
+    // A snapshot is as good as its disk until the original goes on, and again if a fault takes the original back.
+    let at_work = if copying == Copying::Snapshot { Some(host.at_work.lock().await) } else { None };
+    stage.foreign_host.kill_agent();
+    let path = host.application.copy_elsewhere(source)?;
     // Not every file system has attributes.
     let _ = copying.note(source.path(), &path);
+    if at_work.is_some() && !has_gone_on(host, source).await {
+        return Ok(());
+    }
     strike(stage, "old-copy-elsewhere", || format!("`{name}`, alone: {alone}, {copying:?}"));
     if alone {
         host.kill_agent();
@@ -67,8 +75,27 @@ async fn elsewhere(stage: &Stage, host: &Host) -> Result<(), SourceError> {
         new_lineage: false,
     });
     wait(500..8_000).await;
+    if at_work.is_some() {
+        stage.foreign_host.kill_agent();
+    }
     if alone {
         host.start_agent(false);
     }
     Ok(())
+}
+
+/// Waits a while for the acknowledgement of a state that `source` has not had so far, and says whether there was one.
+async fn has_gone_on(host: &Host, source: &Source) -> bool {
+    let (states, seen) = (source.with_history(|history| history.states().len()), host.acknowledgements.count());
+    let is_new = |acknowledged: &Acknowledgement| {
+        let first = source.with_history(|history| history.find(acknowledged.position.checksum).first().copied());
+        acknowledged.database == *source.name() && first >= Some(states)
+    };
+    for _ in 0..20 {
+        wait(100..400).await;
+        if host.acknowledgements.since(seen).iter().any(is_new) {
+            return true;
+        }
+    }
+    false
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use seawall_host::probe::sometimes;
-use seawall_host::{random, time};
+use seawall_host::{random, task, time};
 use seawall_proto::checksum::Checksum;
 use seawall_proto::position::Epoch;
 use seawall_proto::state::PageVector;
@@ -44,7 +44,15 @@ impl Driver {
                     self.shared.update(|status| status.epoch = Epoch(granted.epoch));
                     return Ok(Some(granted));
                 }
-                Ok(Outcome::OtherCopy(_)) if checksum.is_none() => return Ok(None),
+                Ok(Outcome::OtherCopy(other)) if checksum.is_none() => {
+                    let path = self.config.path.clone();
+                    let found = task::blocking(move || file.at_or_after(&path, &other.head?)).await;
+                    match found.ok().flatten().map(|file| file.claim().moved) {
+                        Some(moved) if moved != request.moved => request.moved = moved,
+                        _ => return Ok(None),
+                    }
+                    continue;
+                }
                 Ok(Outcome::OtherCopy(other)) => {
                     sometimes("copy refused that does not continue the newest state");
                     self.note_superseded(file);

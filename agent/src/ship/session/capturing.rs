@@ -8,7 +8,6 @@ use parking_lot::Mutex;
 use seawall_host::task::OwnedTask;
 use seawall_host::time::Instant;
 use seawall_host::{task, time};
-use seawall_proto::file_note::RENEW_AFTER_MS;
 use seawall_proto::position::PageNumber;
 
 use super::{End, SLOW_POLL, Session};
@@ -21,6 +20,10 @@ use crate::ship::source::{HoldOutcome, Source, Step};
 pub(in crate::ship) const SCRUB_EVERY: Duration = Duration::from_secs(24 * 3600);
 /// How often the WAL is checked while commits wait in it.
 const HOLD_EVERY: Duration = Duration::from_millis(10);
+/// How often the note in the file of a busy database is renewed.
+const NOTE_EVERY: Duration = Duration::from_millis(10);
+/// Commits wait for that, so on a slow file system it only gets one part in this many of the time.
+const NOTE_SHARE: u32 = 50;
 
 /// A source that a session shares with the keeper of its WAL.
 pub(super) type SharedSource = Arc<Mutex<Source>>;
@@ -90,14 +93,24 @@ impl Session<'_> {
         with(&self.source, Source::step).await?.map_err(end_of)
     }
 
-    /// Keeps the time in the file's note close to that of a commit that is about to be shipped.
-    pub(super) async fn keep_note_current(&mut self, commit_time_ms: i64) -> Result<(), End> {
-        if self.noted_ms.is_some_and(|noted_ms| commit_time_ms.saturating_sub(noted_ms) < RENEW_AFTER_MS) {
+    /// Notes in the file what is acknowledged, now or soon.
+    pub(super) async fn keep_note_current(&mut self) -> Result<(), End> {
+        let (head, now) = (self.head, Instant::now());
+        if head == self.noted {
+            return Ok(());
+        } else if now < self.next_note {
+            self.pace.within(self.next_note - now, now);
             return Ok(());
         }
-        self.noted_ms = Some(commit_time_ms);
-        let path = self.config.path.clone();
-        with(&self.source, move |source| source.change_attributes(|| renew_note(&path, commit_time_ms))).await
+        let (path, shared, time_ms) = (self.config.path.clone(), Arc::clone(self.shared), self.commit_time_ms);
+        let renewing = with(&self.source, move |source| {
+            let began = Instant::now();
+            source.change_attributes(|| renew_note(&path, &shared, head.checksum, time_ms));
+            began.elapsed()
+        });
+        let pause = (renewing.await? * NOTE_SHARE).clamp(NOTE_EVERY, SLOW_POLL);
+        (self.noted, self.next_note) = (head, now + pause);
+        Ok(())
     }
 
     /// The size of the database now, in bytes; `None` if it cannot be told at the moment.

@@ -14,8 +14,9 @@ use seawall_proto::position::Lineage;
 use seawall_proto::v1;
 use seawall_replica::state::{MAX_LABEL_BYTES, shorten};
 
+use super::newer_state::readable;
 use super::uploaded::Uploaded;
-use crate::restore::{DestinationSource, RestoreSource, SearchScope, When, competing_lineages};
+use crate::restore::{RestoreSource, SearchScope, When, competing_lineages};
 
 /// How long the destinations have. One that is away must not keep commits from the cluster.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -56,9 +57,10 @@ impl<'a> FollowedCopy<'a> {
     /// Asks `destinations` about it. This takes six seconds at most.
     pub async fn status(self, destinations: &[NamedDestination], database: &DatabaseName) -> CopyStatus {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
-        let ask = async |NamedDestination { destination, .. }: &NamedDestination| {
+        let ask = async |named: &NamedDestination| {
+            let destination = &named.destination;
             let handovers = time::timeout_at(deadline, self.handovers(&**destination, database));
-            let continued = time::timeout_at(deadline, self.continued_by(destination, database));
+            let continued = time::timeout_at(deadline, self.continued_by(named, database));
             let (handovers, continued) = join(handovers, continued).await;
             Some((Arc::clone(destination), handovers.ok()??, continued.ok().flatten()))
         };
@@ -105,12 +107,8 @@ impl<'a> FollowedCopy<'a> {
     ///
     /// That copy has the same number if it was made with `cp -a` while there was no cluster. Then only its place tells it
     /// from this very file, whose note a rollback or a power cut may have taken back.
-    async fn continued_by(self, destination: &Arc<dyn Destination>, database: &DatabaseName) -> Option<String> {
-        // Nodes cannot read the origins there.
-        if destination.encryption().is_some() || mutant("later-lineages-ignored") {
-            return None;
-        }
-        let source = DestinationSource::new(Arc::clone(destination), database.clone());
+    async fn continued_by(self, named: &NamedDestination, database: &DatabaseName) -> Option<String> {
+        let source = readable(named, database).filter(|_| !mutant("later-lineages-ignored"))?;
         let listing = source.list(SearchScope::Narrow).await.ok()?;
         let newest = listing.newest(When::Newest).filter(|newest| *newest != self.lineage)?;
         let origin = listing.origins.get(&newest).filter(|origin| origin.copy != 0)?;

@@ -90,7 +90,7 @@ async fn head_of(source: &DestinationSource, object: &SourceObject) -> Option<He
 }
 
 /// `None` for an encrypted destination, where nodes see only lineages and txids.
-fn readable(named: &NamedDestination, database: &DatabaseName) -> Option<DestinationSource> {
+pub(super) fn readable(named: &NamedDestination, database: &DatabaseName) -> Option<DestinationSource> {
     let is_plain = named.destination.encryption().is_none();
     is_plain.then(|| DestinationSource::new(Arc::clone(&named.destination), database.clone()))
 }

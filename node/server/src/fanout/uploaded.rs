@@ -5,16 +5,21 @@ use std::sync::Arc;
 use seawall_destination::NamedDestination;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::Lineage;
+use seawall_proto::position::{Lineage, Txid};
 use seawall_proto::v1::Move;
 
-use crate::last_change::LastChange;
-use crate::restore::{DestinationSource, SourceObject, list_segments, time_of_state};
+use super::newer_state::readable;
+use crate::restore::{SourceObject, list_segments, time_of_state};
+
+/// How far a file's note may lag behind its commits. A power cut may undo the last 30 seconds of changes to attributes.
+const MAX_LAG_MS: i64 = 35_000;
 
 /// The states of a lineage at destinations. Encrypted ones only show txids: checksums are meaningless there.
 #[derive(Debug)]
 pub(super) struct Uploaded {
-    last_change: LastChange,
+    last: Txid,
+    /// When that was committed, in milliseconds since 1970; `None` if it cannot be read.
+    commit_time_ms: Option<i64>,
     newest: Checksum,
     /// The states that objects end with.
     all: Vec<Checksum>,
@@ -28,22 +33,21 @@ impl Uploaded {
         segments.retain(|(name, _)| name.lineage == lineage);
         let (name, size) = *segments.iter().max_by_key(|(name, _)| name.last)?;
         let mut commit_time_ms = None;
-        if destination.encryption().is_none() {
-            let source = DestinationSource::new(Arc::clone(destination), database.clone());
+        if let Some(source) = readable(named, database) {
             let object = SourceObject::listed(&Arc::from(destination.url()), name, size);
             commit_time_ms = time_of_state(&source, &object, name.last).await.ok().map(|time| time.0);
         }
         let all = segments.iter().map(|(name, _)| name.checksum_after).collect();
-        Some(Self { last_change: LastChange { txid: name.last, commit_time_ms }, newest: name.checksum_after, all })
+        Some(Self { last: name.last, commit_time_ms, newest: name.checksum_after, all })
     }
 
     /// What two destinations have together.
     pub(super) fn merge(self, other: Self) -> Self {
         // One whose time could be read has true checksums.
-        let rank = |it: &Self| (it.last_change.txid, it.last_change.commit_time_ms);
-        let commit_time_ms = self.last_change.commit_time_ms.max(other.last_change.commit_time_ms);
+        let rank = |it: &Self| (it.last, it.commit_time_ms);
+        let commit_time_ms = self.commit_time_ms.max(other.commit_time_ms);
         let (mut newer, older) = if rank(&self) < rank(&other) { (other, self) } else { (self, other) };
-        newer.last_change.commit_time_ms = commit_time_ms;
+        newer.commit_time_ms = commit_time_ms;
         newer.all.extend(older.all);
         newer
     }
@@ -53,34 +57,33 @@ impl Uploaded {
     pub(super) fn is_ahead_of(&self, moved: Move, checksum: Option<Checksum>) -> bool {
         if checksum == Some(self.newest) {
             false
-        } else if moved.is_duplicate && moved.stopped_at == 0 {
-            // It may have been salvaged from the same disaster, with commits that no destination has.
-            checksum.is_none_or(|checksum| self.all.contains(&checksum))
-                || self.last_change.is_missing_from(Move { is_duplicate: false, ..moved })
+        } else if moved.stopped_at > 0 {
+            Txid(moved.stopped_at) < self.last
         } else {
-            self.last_change.is_missing_from(moved)
+            // It may have been salvaged from the same disaster, with commits that neither its note nor a destination has.
+            let lag_ms = self.commit_time_ms.map_or(0, |time| time.saturating_sub(moved.current_at_ms));
+            checksum.is_none_or(|checksum| self.all.contains(&checksum)) || lag_ms > MAX_LAG_MS
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use seawall_proto::position::Txid;
-
     use super::*;
 
     /// The states have their txids as checksums.
     fn uploaded(txids: &[u64], commit_time_ms: Option<i64>) -> Uploaded {
         let last = txids[txids.len() - 1];
         let all = txids.iter().copied().map(Checksum).collect();
-        Uploaded { last_change: LastChange { txid: Txid(last), commit_time_ms }, newest: Checksum(last), all }
+        Uploaded { last: Txid(last), commit_time_ms, newest: Checksum(last), all }
     }
 
     #[test]
-    fn a_salvaged_duplicate_is_taken_unless_something_shows_that_it_is_old() {
+    fn a_salvaged_file_is_taken_unless_something_shows_that_it_is_old() {
         let uploaded = uploaded(&[3, 7], Some(80_000)).merge(uploaded(&[5, 9], Some(100_000)));
         let is_ahead = |stopped_at, current_at_ms, checksum: Option<u64>| {
-            uploaded.is_ahead_of(Move { is_duplicate: true, stopped_at, current_at_ms }, checksum.map(Checksum))
+            let moved = Move { is_duplicate: true, stopped_at, current_at_ms, reached: None };
+            uploaded.is_ahead_of(moved, checksum.map(Checksum))
         };
         assert!(is_ahead(0, 90_000, None), "its content is needed");
         assert!(!is_ahead(0, 90_000, Some(10)));

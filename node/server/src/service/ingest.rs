@@ -6,6 +6,7 @@ mod attendance;
 mod claim;
 mod copies;
 mod head_vector;
+mod last_change;
 mod orphans;
 mod page_hashes;
 mod peer_hashes;

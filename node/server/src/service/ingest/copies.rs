@@ -13,8 +13,8 @@ use seawall_replica::state::DatabaseView;
 use tonic::Status;
 
 use super::Shared;
+use super::last_change::last_change;
 use crate::fanout::{CopyStatus, FollowedCopy, refusal};
-use crate::last_change::LastChange;
 
 /// Records to read at a time in search of a state.
 const RECORDS_AT_A_TIME: usize = 1000;
@@ -31,14 +31,14 @@ pub fn may_follow(
     is_shipping: bool,
 ) -> bool {
     let record_after = |txid| replica.segments(database, Lineage(view.head.lineage), txid, 1).pop();
-    is_acceptable(view, LastChange::before(&view.head, record_after), claim, is_shipping)
+    is_acceptable(view, last_change(Txid(view.head.txid), record_after), claim, is_shipping)
 }
 
 /// The copy that the cluster has followed so far is acceptable, whatever happened to it. Another one must have the
 /// newest state, or must have been restored from it.
-fn is_acceptable(view: &DatabaseView, last_change: LastChange, claim: &v1::ClaimRequest, is_shipping: bool) -> bool {
+fn is_acceptable(view: &DatabaseView, last_change: Txid, claim: &v1::ClaimRequest, is_shipping: bool) -> bool {
     let is_newest = |noted: v1::State| {
-        noted.lineage == view.head.lineage && (last_change.txid.0.max(1)..=view.head.txid).contains(&noted.txid)
+        noted.lineage == view.head.lineage && (last_change.0.max(1)..=view.head.txid).contains(&noted.txid)
     };
     view.head.txid == 0
         || claim.new_lineage
@@ -52,7 +52,7 @@ fn is_acceptable(view: &DatabaseView, last_change: LastChange, claim: &v1::Claim
 }
 
 /// Whether the claimed file is the one that the cluster has followed so far, or has taken its place.
-fn is_followed(view: &DatabaseView, last_change: LastChange, claim: &v1::ClaimRequest, is_shipping: bool) -> bool {
+fn is_followed(view: &DatabaseView, last_change: Txid, claim: &v1::ClaimRequest, is_shipping: bool) -> bool {
     // Early agents did not say which file they ship.
     let (Some(known), Some(claimed)) = (view.file, claim.file) else { return true };
     let is_place = view.agent_label == claim.agent_label && !mutant("host-known-by-its-file-alone");
@@ -67,7 +67,16 @@ fn is_followed(view: &DatabaseView, last_change: LastChange, claim: &v1::ClaimRe
     // Duplicates and snapshots have the number too. They do not replace an original that is still in use.
     let is_of_earlier = FollowedCopy::of(claim).is_some_and(|copy| copy.lineage.0 != view.head.lineage);
     let has_rival = (is_shipping || is_of_earlier) && is_elsewhere(known, claimed);
-    let is_stale = |moved: v1::Move| last_change.is_missing_from(moved) || moved.is_duplicate && claim.is_superseded;
+    let is_stale = |moved: v1::Move| {
+        if moved.is_duplicate {
+            // Its note may be newer than its content, unless it was made after the agent had stopped.
+            let is_early = Txid(moved.stopped_at) < last_change && !mutant("stale-duplicate-taken-for-a-move");
+            is_early || is_of_earlier || claim.is_superseded
+        } else {
+            // A disk usually moves because its machine has died.
+            moved.reached != Some(view.head.checksum) && !mutant("snapshot-taken-for-its-disk")
+        }
+    };
     known.copy == claimed.copy && !has_rival && !move_of(view, claim).is_some_and(is_stale)
 }
 
@@ -214,7 +223,7 @@ mod tests {
 
     /// The newest state is txid 9, after an empty transaction.
     fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_shipping: bool) -> bool {
-        is_acceptable(view, LastChange { txid: Txid(8), commit_time_ms: Some(100_000) }, claim, is_shipping)
+        is_acceptable(view, Txid(8), claim, is_shipping)
     }
 
     fn file(inode: u64, copy: u64) -> Option<v1::FileId> {
@@ -277,15 +286,18 @@ mod tests {
 
     #[test]
     fn a_file_that_has_moved_must_not_be_older_than_the_last_change() {
-        let moved = |is_duplicate, stopped_at, current_at_ms| v1::ClaimRequest {
+        let moved = |is_duplicate, stopped_at, reached| v1::ClaimRequest {
             noted: Some(v1::State { lineage: 5, ..v1::State::default() }),
-            moved: Some(v1::Move { is_duplicate, stopped_at, current_at_ms }),
+            moved: Some(v1::Move { is_duplicate, stopped_at, reached: Some(reached), current_at_ms: 0 }),
             ..claim("two:/app.db", file(1, 7))
         };
         assert!(may_follow(&view(7), &moved(true, 8, 0), false));
-        assert!(!may_follow(&view(7), &moved(true, 7, 100_000), false));
-        assert!(may_follow(&view(7), &moved(false, 0, 90_000), false), "its disk has outlived its machine");
-        assert!(!may_follow(&view(7), &moved(false, 0, 0), false), "a snapshot of that disk");
+        assert!(!may_follow(&view(7), &moved(true, 7, 99), false));
+        assert!(may_follow(&view(7), &moved(false, 0, 99), false), "its disk has outlived its machine");
+        assert!(!may_follow(&view(7), &moved(false, 9, 98), false), "a snapshot of that disk");
+        let noted = Some(v1::State { lineage: 4, ..v1::State::default() });
+        let before_a_loss = v1::ClaimRequest { noted, ..moved(true, 500, 0) };
+        assert!(!may_follow(&view(7), &before_a_loss, false), "txids of another lineage say nothing");
         let booted = file(1, 7).map(|file| v1::FileId { boot: 3, ..file });
         let put_back = v1::ClaimRequest { file: booted, ..moved(false, 0, 0) };
         assert!(may_follow(&DatabaseView { file: booted, ..view(7) }, &put_back, false), "in a new container");
