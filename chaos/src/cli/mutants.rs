@@ -29,7 +29,7 @@ struct Mutant {
     violates: &'static [Property],
 }
 
-const MUTANTS: [Mutant; 12] = [
+const MUTANTS: [Mutant; 13] = [
     Mutant {
         name: "ack-before-fsync",
         scenario: "the-power-fails-between-commits",
@@ -47,6 +47,7 @@ const MUTANTS: [Mutant; 12] = [
         scenario: "an-applications-machine-is-exchanged",
         violates: &[Property::OneHistory],
     },
+    Mutant { name: "snapshot-taken-for-its-disk", scenario: "a-disk-is-cloned", violates: &[Property::OneHistory] },
     Mutant {
         name: "handovers-ignored",
         scenario: "an-old-machine-is-first-after-a-loss",

@@ -1,11 +1,9 @@
 //! The permanent loss of nodes with all their data.
 
-use std::time::Instant;
-
 use anyhow::{Context, ensure};
 
 use super::Player;
-use super::machine::{Move, move_application, offer, shut_off};
+use super::machine::{Move, move_application, offer, shut_off, wait_for_a_new_commit};
 use super::strike::Undo;
 use super::victims::Victim;
 use crate::history::Event;
@@ -53,16 +51,6 @@ impl<'a> Player<'a> {
         destroy(stage, fault, nodes)?;
         Ok(vec![Box::new(move || start_anew(stage, fault, Some(&old)))])
     }
-}
-
-/// Waits until the destinations have a commit that was made after the agent's start.
-fn wait_for_a_new_commit(stage: &Stage, agent: &Agent) -> anyhow::Result<()> {
-    let (syncs, limit, began) = (stage.syncs_of(agent), stage.scenario().recovery_limit, Instant::now());
-    let first = syncs.insist("quorum", limit)?;
-    while syncs.insist("all", limit)?.position == first.position {
-        ensure!(began.elapsed() < limit, "the application commits nothing");
-    }
-    Ok(())
 }
 
 fn destroy(stage: &Stage, fault: u32, nodes: &[Victim<'_>]) -> anyhow::Result<()> {

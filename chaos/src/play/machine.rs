@@ -1,4 +1,5 @@
-//! Moves an application to another machine, as `docs/disaster.md` says, and then brings the old machine back.
+//! Moves an application to another machine, as `docs/disaster.md` says, and then brings the old machine back; or starts
+//! another machine with a snapshot of its disk.
 
 use std::fs;
 use std::path::Path;
@@ -58,6 +59,29 @@ impl<'a> Player<'a> {
         Ok(is_followed.then_some(comes_back).into_iter().collect())
     }
 
+    /// Takes a snapshot of the disk of an application's host, and offers it from another machine after the next commit.
+    ///
+    /// # Errors
+    /// If the harness fails.
+    pub(super) fn clone_disk(&mut self, fault: u32, victims: &[Victim<'a>]) -> anyhow::Result<Vec<Undo<'a>>> {
+        let (stage, agent) = (self.stage, agent_among(victims)?);
+        let (snapshot, original) = (beside(&agent.path, ".snapshot"), beside(&agent.path, ".original"));
+        shut_off(fault, victims);
+        copy(&agent.path, &snapshot)?;
+        switch_on(fault, victims)?;
+        wait_for_a_new_commit(stage, agent).context("the commits after the snapshot are not shipped")?;
+        shut_off(fault, victims);
+        copy(&agent.path, &original)?;
+        // A snapshot has the inode of its original, so the two take turns in one file.
+        let clone = stage.carry_off(agent, fault)?;
+        fs::hard_link(&clone.path, &agent.path)?;
+        copy(&snapshot, &clone.path)?;
+        offer(stage, &clone, fault)?;
+        copy(&original, &agent.path)?;
+        switch_on(fault, victims)?;
+        Ok(Vec::new())
+    }
+
     /// Either way to move a database.
     pub(super) fn any_move(&mut self) -> Move {
         if self.rng.random_bool(0.5) { Move::Restore } else { Move::Copy }
@@ -72,11 +96,7 @@ pub(super) fn move_application<'a>(
     victims: &[Victim<'a>],
     how: Move,
 ) -> anyhow::Result<(&'a Agent, Agent)> {
-    let agent = victims.iter().find_map(|victim| match *victim {
-        Victim::Agent(agent, _) => Some(agent),
-        _ => None,
-    });
-    let agent = agent.context("only the machine of an application can be replaced")?;
+    let agent = agent_among(victims)?;
     if matches!(how, Move::Copy) {
         // The applications come first, so that the agent ships all their commits.
         victims.iter().rev().filter_map(Victim::service).for_each(|service| service.terminate(fault));
@@ -90,8 +110,26 @@ pub(super) fn move_application<'a>(
     }
     let host = agent.service.host();
     stage.network().name_machine(host, format!("{}-{fault}", host.name()))?;
-    victims.iter().filter_map(Victim::service).try_for_each(|service| service.release(fault))?;
+    switch_on(fault, victims)?;
     Ok((agent, old))
+}
+
+fn agent_among<'a>(victims: &[Victim<'a>]) -> anyhow::Result<&'a Agent> {
+    let agent = victims.iter().find_map(|victim| match *victim {
+        Victim::Agent(agent, _) => Some(agent),
+        _ => None,
+    });
+    agent.context("this fault only applies to the machine of an application")
+}
+
+/// Waits until the destinations have a commit that was made after the agent's start.
+pub(super) fn wait_for_a_new_commit(stage: &Stage, agent: &Agent) -> anyhow::Result<()> {
+    let (syncs, limit, began) = (stage.syncs_of(agent), stage.scenario().recovery_limit, Instant::now());
+    let first = syncs.insist("quorum", limit)?;
+    while syncs.insist("all", limit)?.position == first.position {
+        ensure!(began.elapsed() < limit, "the application commits nothing");
+    }
+    Ok(())
 }
 
 fn restore(stage: &Stage, agent: &Agent) -> anyhow::Result<()> {
@@ -104,10 +142,13 @@ fn restore(stage: &Stage, agent: &Agent) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Copies a database with its WAL and its attributes.
+/// Copies a database with its WAL and its attributes. A file at `to` keeps its inode.
 fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
+    let mut old = ["-wal", "-shm"].into_iter().map(|suffix| beside(to, suffix)).filter(|path| path.exists());
+    old.try_for_each(fs::remove_file)?;
     for suffix in ["", "-wal"].into_iter().filter(|suffix| beside(from, suffix).exists()) {
-        let status = Command::new("cp").arg("-a").args([beside(from, suffix), beside(to, suffix)]).status()?;
+        let files = [beside(from, suffix), beside(to, suffix)];
+        let status = Command::new("cp").args(["-a", "--no-preserve=links"]).args(files).status()?;
         ensure!(status.success(), "cp cannot copy {}{suffix}", from.display());
     }
     Ok(())
@@ -118,6 +159,10 @@ pub(super) fn shut_off(fault: u32, victims: &[Victim<'_>]) {
     let services = || victims.iter().filter_map(Victim::service);
     services().for_each(|service| service.shoot(fault));
     services().for_each(|service| service.kill(fault));
+}
+
+fn switch_on(fault: u32, victims: &[Victim<'_>]) -> anyhow::Result<()> {
+    Ok(victims.iter().filter_map(Victim::service).try_for_each(|service| service.release(fault))?)
 }
 
 /// Lets an agent try to ship a copy that is not the newest, and records the result. Returns whether it could.

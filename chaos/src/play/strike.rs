@@ -48,6 +48,7 @@ impl<'a> Player<'a> {
         match plan.action {
             Action::Rotate | Action::PutBack => return self.replace_file(fault, &plan.action, victims),
             Action::ExchangeMachine => return self.exchange_machine(fault, victims),
+            Action::CloneDisk => return self.clone_disk(fault, victims),
             Action::DoubleCluster => return self.begin_double(fault, victims),
             Action::LoseCluster => return self.lose_cluster(fault, victims),
             Action::MoveAndLoseCluster { during_a_loss } => {

@@ -48,6 +48,9 @@ pub enum Action {
     /// Destroys an application's machine. Another one takes its place with what `seawall restore` returns, or with a copy
     /// made by `cp -a`. Then the old machine comes back with its old copy.
     ExchangeMachine,
+    /// Takes a snapshot of an application's disk. After the next commit, another machine starts with that snapshot while
+    /// the original is off.
+    CloneDisk,
     /// Kills a node, and takes its data directory away. At the end, the directory is put back.
     Wipe,
     /// Kills all nodes, and destroys their data for good. At the end, a new cluster starts with the same configuration.
@@ -190,6 +193,7 @@ impl Action {
             | Self::Rotate
             | Self::PutBack
             | Self::ExchangeMachine
+            | Self::CloneDisk
             | Self::Wipe
             | Self::LoseCluster
             | Self::MoveAndLoseCluster { .. } => Part::Process,
@@ -228,6 +232,7 @@ impl Action {
             Self::Rotate => "rotate the database of",
             Self::PutBack => "replace by an earlier copy the database of",
             Self::ExchangeMachine => "replace the machine of",
+            Self::CloneDisk => "clone the disk of",
             Self::Wipe => "wipe",
             Self::LoseCluster => "destroy",
             Self::MoveAndLoseCluster { during_a_loss: false } => "move an application, and then destroy",
