@@ -18,7 +18,6 @@ impl FileNote {
             is_duplicate: self.inode != actual.inode || is_recreated,
             stopped_at: self.stopped_at,
             current_at_ms: self.current_at_ms,
-            reached: None,
         })
     }
 }

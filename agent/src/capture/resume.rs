@@ -31,7 +31,6 @@ impl Capture {
         let (Some(open_wal), true) = (&mut self.open_wal, vector.page_size() == page_size) else {
             return Ok(Resumption::OtherWal);
         };
-        let Some(chain) = &open_wal.frames.chain else { return Ok(Resumption::OtherWal) };
         let mut salts = [0; 8];
         salts[..4].copy_from_slice(&recorded.salt1.to_be_bytes());
         salts[4..].copy_from_slice(&recorded.salt2.to_be_bytes());
@@ -39,6 +38,12 @@ impl Capture {
             // Each WAL has these before its first commit, so this may be a later one.
             return Ok(Resumption::OtherWal);
         }
+        let Some(chain) = &open_wal.frames.chain else {
+            // SQLite syncs the header of a WAL before its first frame, so a power cut may leave nothing else.
+            let header = open_wal.frames.wal.header().map_err(|cause| OpenError::io(&self.paths.wal, cause))?;
+            let has_lost_all = recorded.frame > 0 && header.is_ok_and(|header| header.salts == salts);
+            return Ok(if has_lost_all { Resumption::LostTail } else { Resumption::OtherWal });
+        };
         if chain.salts != salts {
             if mutant("resume-on-changed-salts") {
                 self.vector = vector.clone();

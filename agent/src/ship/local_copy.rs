@@ -55,16 +55,15 @@ impl LocalCopy {
         self.noted.filter(|noted| noted.txid > 0 && noted.txid == self.stopped_at && !noted.fenced)
     }
 
-    /// The same file, if it is on a disk that has moved, and has reached `head`. Its WAL is the better witness, because a
-    /// crash may leave the note behind the commits, or ahead of them.
-    pub fn at_or_after(self, path: &Path, head: &Head) -> Option<Self> {
-        let moved = self.moved.filter(|moved| !moved.is_duplicate)?;
-        let has_reached = match find_in_wal(path, head)? {
-            Resumption::Continued => true,
-            Resumption::LostTail => false,
-            Resumption::OtherWal => read_note(path).acknowledged == head.checksum,
-        };
-        has_reached.then_some(Self { moved: Some(Move { reached: Some(head.checksum), ..moved }), ..self })
+    /// Whether the file at `path` has the state `head`, or has gone on from it; false if it cannot be read. Its WAL is the
+    /// better witness, because a crash may leave the note behind the commits, or ahead of them. No symbolic link below
+    /// `root` is followed.
+    pub fn has_reached(root: Option<Arc<Path>>, path: &Path, head: &Head) -> bool {
+        match find_in_wal(root, path, head) {
+            Some(Resumption::Continued) => true,
+            Some(Resumption::OtherWal) => read_note(path).acknowledged == head.checksum,
+            Some(Resumption::LostTail) | None => false,
+        }
     }
 
     /// Reads all of the database at `path`; `None` if it cannot be read now.
@@ -76,9 +75,9 @@ impl LocalCopy {
 }
 
 /// Looks for the commit of `head` in the WAL of the database at `path`; `None` if that cannot be read.
-fn find_in_wal(path: &Path, head: &Head) -> Option<Resumption> {
+fn find_in_wal(root: Option<Arc<Path>>, path: &Path, head: &Head) -> Option<Resumption> {
     let Some(position) = &head.wal else { return Some(Resumption::OtherWal) };
-    let mut capture = Capture::open(path, Arc::default()).ok()?;
+    let mut capture = Capture::open_below(root, path, Arc::default()).ok()?;
     // After a crash, an application may be recovering the WAL.
     for _ in 0..BUSY_ATTEMPTS {
         match capture.attach() {

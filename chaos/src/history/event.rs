@@ -206,7 +206,7 @@ pub enum Event {
         /// The refusal; `None` if the action succeeded.
         refusal: Option<String>,
     },
-    /// A machine returned after its database had been moved to another one, and its agent tried to ship its old copy.
+    /// A machine returned after its database had moved, or started with a snapshot, and its agent tried to ship that.
     OldCopyOffered {
         /// The agent.
         agent: String,

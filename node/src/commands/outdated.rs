@@ -72,11 +72,9 @@ impl<F: AsyncFn() -> bool> Judge<'_, F> {
             return Verdict::Replaceable;
         }
         let head = self.node.replica().database(name).map(|view| view.head).filter(|head| head.txid > 0);
-        if let Some(newer) = at_or_after(copy, path, head.clone()).await {
-            claim.moved = newer.claim().moved;
-            if self.status(name, &claim, restored, deadline).await == CopyStatus::Current {
-                return Verdict::KnownByContent;
-            }
+        claim.reached = reached(path, head.clone()).await;
+        if claim.reached.is_some() && self.status(name, &claim, restored, deadline).await == CopyStatus::Current {
+            return Verdict::KnownByContent;
         }
         // Like the agent, this reads a file only if nothing else speaks for it.
         claim.checksum = checksum_of(path).await;
@@ -184,7 +182,8 @@ fn status_in(replica: &Replica, name: &DatabaseName, view: DatabaseView, claim: 
     // The application has moved away from such a file, even if it has not written anything since.
     let is_left_behind =
         FollowedCopy::of(claim).is_some() && claim.moved.is_none() && view.agent_label != claim.agent_label;
-    let claim = ClaimRequest { checksum: claim.checksum.filter(|_| !is_left_behind), ..claim.clone() };
+    let [checksum, reached] = [claim.checksum, claim.reached].map(|proof| proof.filter(|_| !is_left_behind));
+    let claim = ClaimRequest { checksum, reached, ..claim.clone() };
     if may_follow(replica, name, &view, &claim, false) {
         CopyStatus::Current
     } else {
@@ -197,9 +196,9 @@ async fn copy_at(path: &Path) -> Option<LocalCopy> {
     task::blocking(move || LocalCopy::at(&path, &label_of(&path))).await.ok()
 }
 
-async fn at_or_after(copy: LocalCopy, path: &Path, head: Option<Head>) -> Option<LocalCopy> {
+async fn reached(path: &Path, head: Option<Head>) -> Option<u64> {
     let (path, head) = (path.to_owned(), head?);
-    task::blocking(move || copy.at_or_after(&path, &head)).await.ok()?
+    task::blocking(move || LocalCopy::has_reached(None, &path, &head).then_some(head.checksum)).await.ok()?
 }
 
 async fn checksum_of(path: &Path) -> Option<u64> {

@@ -147,8 +147,8 @@ fn after_a_loss_a_salvaged_duplicate_is_followed_but_not_one_with_an_earlier_sta
 
 /// Turns the file at `original` into one on a disk in another machine: it keeps its inode, but has another path, and
 /// the content and the note of `snapshot`.
-fn mount(cluster: &Cluster, original: &Path, snapshot: &Path, name: &str) -> PathBuf {
-    let mounted = cluster.path(name);
+fn mount(original: &Path, snapshot: &Path, name: &str) -> PathBuf {
+    let mounted = original.with_file_name(name);
     fs::hard_link(original, &mounted).unwrap();
     let mounted = duplicate(snapshot, mounted);
     assert_eq!(note_of(&mounted).inode, local::stat(&mounted).unwrap().unwrap().identity.inode);
@@ -174,17 +174,26 @@ fn a_disk_that_has_moved_is_followed_but_a_snapshot_from_a_moment_before_is_not(
     application::write(&database, SEED, Some(5));
     let disk = duplicate(&database, cluster.path("disk.db"));
 
-    let clone = mount(&cluster, &database, &snapshot, "clone.db");
+    let clone = mount(&database, &snapshot, "clone.db");
     let refusal = assert_refused(&mut cluster, &clone);
     assert!(refusal.contains("but this file is at txid"), "{refusal}");
     application::write(&clone, SEED, Some(3));
     assert_refused(&mut cluster, &clone);
 
+    // Its application has closed it, so only the note shows that it has the last commit.
+    let moved = mount(&database, &disk, "moved.db");
+    ship(&mut cluster, &moved, 5);
+    cluster.take_agent().kill();
+    application::write(&moved, SEED, Some(5));
+    let salvaged = duplicate(&moved, cluster.path("salvaged.db"));
+    // What has moved may itself have been a snapshot.
+    assert_refused(&mut cluster, &duplicate(&disk, database.clone()));
+
     cluster.lose_nodes();
     cluster.start_nodes();
-    let clone = mount(&cluster, &database, &snapshot, "second-clone.db");
+    let clone = mount(&database, &snapshot, "second-clone.db");
     assert_refused(&mut cluster, &clone);
-    let moved = mount(&cluster, &database, &disk, "moved.db");
+    let moved = mount(&database, &salvaged, "moved-again.db");
     ship(&mut cluster, &moved, 5);
 }
 
@@ -207,9 +216,12 @@ fn a_disk_that_moves_after_a_power_cut_is_followed_only_if_it_has_the_last_commi
     }
     drop(connection);
 
-    let moved = mount(&cluster, &database, &lost_tail, "first.db");
+    let moved = mount(&database, &lost_tail, "first.db");
     assert_refused(&mut cluster, &moved);
-    cluster.move_database(mount(&cluster, &database, &synced, "second.db"));
+    // Only the header is left.
+    fs::File::options().write(true).open(cluster.path("first.db-wal")).unwrap().set_len(32).unwrap();
+    assert_refused(&mut cluster, &moved);
+    cluster.move_database(mount(&database, &synced, "second.db"));
     cluster.start_agent();
     cluster.sync_until_done("app", "quorum", TIMEOUT);
     let restored = cluster.restore(&format!("seawall://{}/app", cluster.addresses()), &[]).unwrap();
@@ -238,7 +250,8 @@ fn the_agent_renews_the_note_without_taking_that_for_a_change_of_the_file() {
     // A small file would simply be read again.
     let connection = rusqlite::Connection::open(&database).unwrap();
     connection.execute_batch("CREATE TABLE ballast AS SELECT zeroblob(2e6); PRAGMA wal_checkpoint(TRUNCATE)").unwrap();
-    connection.execute_batch("PRAGMA wal_autocheckpoint=0").unwrap();
+    // Its change time only counts while it has every commit.
+    connection.execute_batch("PRAGMA wal_autocheckpoint=1").unwrap();
     cluster.start_agent();
     let commit = || {
         connection.execute_batch("INSERT INTO ballast VALUES (1)").unwrap();
@@ -299,6 +312,31 @@ fn the_application_does_not_start_on_a_duplicate_that_the_agent_would_refuse() {
     stdout(&migrating.unwrap());
     stdout(&seawall_in(directory.path(), &["restore", "-o", "copy.db", "file://backups/app"]));
     assert_eq!(application::read_commits(&path("copy.db")), 8);
+}
+
+#[test]
+fn the_application_starts_on_a_disk_that_has_moved_but_not_on_its_snapshot() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    let start = |file: &str| {
+        let yaml = format!(
+            "databases: [ {{ path: {file}, name: app }} ]\ndestinations: [ \"file://backups\" ]\ndata-dir: data\n"
+        );
+        fs::write(path("seawall.yml"), yaml).unwrap();
+        seawall_in(directory.path(), &["run", "--", "true"])
+    };
+    application::create(&path("app.db"));
+    for copy in ["snapshot.db", "disk.db"] {
+        stdout(&start("app.db"));
+        application::write(&path("app.db"), SEED, Some(5));
+        duplicate(&path("app.db"), path(copy));
+        application::write(&path("app.db"), SEED, Some(1));
+    }
+    mount(&path("app.db"), &path("snapshot.db"), "clone.db");
+    let log = String::from_utf8(start("clone.db").stderr).unwrap();
+    assert!(log.contains("clone.db is out of date"), "{log}");
+    mount(&path("app.db"), &path("disk.db"), "moved.db");
+    stdout(&start("moved.db"));
 }
 
 #[test]

@@ -44,16 +44,14 @@ impl Driver {
                     self.shared.update(|status| status.epoch = Epoch(granted.epoch));
                     return Ok(Some(granted));
                 }
-                Ok(Outcome::OtherCopy(other)) if checksum.is_none() => {
-                    let path = self.config.path.clone();
-                    let found = task::blocking(move || file.at_or_after(&path, &other.head?)).await;
-                    match found.ok().flatten().map(|file| file.claim().moved) {
-                        Some(moved) if moved != request.moved => request.moved = moved,
-                        _ => return Ok(None),
-                    }
-                    continue;
-                }
                 Ok(Outcome::OtherCopy(other)) => {
+                    let reached = self.reached(other.head.clone()).await;
+                    if reached.is_some() && reached != request.reached {
+                        request.reached = reached;
+                        continue;
+                    } else if checksum.is_none() {
+                        return Ok(None);
+                    }
                     sometimes("copy refused that does not continue the newest state");
                     self.note_superseded(file);
                     self.set(DatabaseState::Refused, other_copy::describe(&self.config.name, &other));
@@ -90,6 +88,12 @@ impl Driver {
             self.set(DatabaseState::Claiming, problem);
             time::sleep(random::jitter(CLAIM_PAUSE)).await;
         }
+    }
+
+    /// The checksum of `head`, if the file has reached that state.
+    async fn reached(&self, head: Option<Head>) -> Option<u64> {
+        let (root, path, head) = (self.config.root.clone(), self.config.path.clone(), head?);
+        task::blocking(move || LocalCopy::has_reached(root, &path, &head).then_some(head.checksum)).await.ok()?
     }
 
     /// Remembers that the cluster follows another file than this one, unless it may be the wrong cluster.

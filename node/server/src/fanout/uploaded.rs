@@ -82,7 +82,7 @@ mod tests {
     fn a_salvaged_file_is_taken_unless_something_shows_that_it_is_old() {
         let uploaded = uploaded(&[3, 7], Some(80_000)).merge(uploaded(&[5, 9], Some(100_000)));
         let is_ahead = |stopped_at, current_at_ms, checksum: Option<u64>| {
-            let moved = Move { is_duplicate: true, stopped_at, current_at_ms, reached: None };
+            let moved = Move { is_duplicate: true, stopped_at, current_at_ms };
             uploaded.is_ahead_of(moved, checksum.map(Checksum))
         };
         assert!(is_ahead(0, 90_000, None), "its content is needed");

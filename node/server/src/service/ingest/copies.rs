@@ -14,7 +14,7 @@ use tonic::Status;
 
 use super::Shared;
 use super::last_change::last_change;
-use crate::fanout::{CopyStatus, FollowedCopy, refusal};
+use crate::fanout::{CopyStatus, FollowedCopy, refusal, shown_label};
 
 /// Records to read at a time in search of a state.
 const RECORDS_AT_A_TIME: usize = 1000;
@@ -74,7 +74,7 @@ fn is_followed(view: &DatabaseView, last_change: Txid, claim: &v1::ClaimRequest,
             is_early || is_of_earlier || claim.is_superseded
         } else {
             // A disk usually moves because its machine has died.
-            moved.reached != Some(view.head.checksum) && !mutant("snapshot-taken-for-its-disk")
+            claim.reached != Some(view.head.checksum) && !mutant("snapshot-taken-for-its-disk")
         }
     };
     known.copy == claimed.copy && !has_rival && !move_of(view, claim).is_some_and(is_stale)
@@ -93,10 +93,10 @@ fn move_of(view: &DatabaseView, claim: &v1::ClaimRequest) -> Option<v1::Move> {
         // Somebody has restored another history over it.
         return None;
     }
-    let is_place = view.agent_label == claim.agent_label;
-    // The original may have moved instead, or the note may be too old to name a place.
-    let is_duplicate = !is_place && known.inode != claimed.inode && FollowedCopy::of(claim).is_some();
-    claim.moved.or(is_duplicate.then(|| v1::Move { is_duplicate, ..v1::Move::default() }))
+    // The original or a snapshot of it may have moved instead, or the note may be too old to name a place.
+    let is_left_behind = view.agent_label != shown_label(&claim.agent_label) && FollowedCopy::of(claim).is_some();
+    let is_duplicate = known.inode != claimed.inode;
+    claim.moved.or(is_left_behind.then(|| v1::Move { is_duplicate, ..v1::Move::default() }))
 }
 
 /// Whether the claimed file is another one than the known, or on another machine.
@@ -288,7 +288,8 @@ mod tests {
     fn a_file_that_has_moved_must_not_be_older_than_the_last_change() {
         let moved = |is_duplicate, stopped_at, reached| v1::ClaimRequest {
             noted: Some(v1::State { lineage: 5, ..v1::State::default() }),
-            moved: Some(v1::Move { is_duplicate, stopped_at, reached: Some(reached), current_at_ms: 0 }),
+            moved: Some(v1::Move { is_duplicate, stopped_at, current_at_ms: 0 }),
+            reached: Some(reached),
             ..claim("two:/app.db", file(1, 7))
         };
         assert!(may_follow(&view(7), &moved(true, 8, 0), false));
@@ -305,6 +306,9 @@ mod tests {
         assert!(!may_follow(&DatabaseView { file: booted, ..view(7) }, &mounted, false), "a snapshot next to its disk");
         let unaware = v1::ClaimRequest { file: file(4, 7), moved: None, ..moved(true, 0, 0) };
         assert!(!may_follow(&view(7), &unaware, false), "a duplicate at the place that the original has left");
+        let left = |reached| v1::ClaimRequest { moved: None, ..moved(false, 0, reached) };
+        assert!(!may_follow(&view(7), &left(98), false), "a disk whose snapshot has gone on");
+        assert!(may_follow(&view(7), &left(99), false), "a disk whose snapshot has committed nothing");
         let waited = v1::ClaimRequest { is_superseded: true, ..moved(true, 9, 0) };
         assert!(!may_follow(&view(7), &waited, false), "the original's agent is only restarting");
     }
