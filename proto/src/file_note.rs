@@ -4,6 +4,10 @@ use prost::Message;
 
 use crate::v1::{FileNote, Move};
 
+/// How far [`FileNote::current_at_ms`] may lag behind the commits that were shipped: an agent renews it every 10 ms at
+/// most. A power cut may undo seconds of that, but such a file cannot be told from a snapshot.
+pub const MAX_LAG_MS: i64 = 50;
+
 impl FileNote {
     /// The note in the value of the attribute [`FILE_NOTE`](crate::FILE_NOTE); an empty one if there is no valid note.
     pub fn from_attribute(value: Option<Vec<u8>>) -> Self {

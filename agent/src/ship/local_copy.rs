@@ -9,6 +9,7 @@ use seawall_host::local::{self, Stat};
 use seawall_host::time;
 use seawall_proto::FILE_NOTE;
 use seawall_proto::checksum::Checksum;
+use seawall_proto::file_note::MAX_LAG_MS;
 use seawall_proto::position::PageNumber;
 use seawall_proto::state::PageVector;
 use seawall_proto::v1::claim_response::Granted;
@@ -55,14 +56,19 @@ impl LocalCopy {
         self.noted.filter(|noted| noted.txid > 0 && noted.txid == self.stopped_at && !noted.fenced)
     }
 
-    /// Whether the file at `path` has the state `head`, or has gone on from it; false if it cannot be read. Its WAL is the
-    /// better witness, because a crash may leave the note behind the commits, or ahead of them. No symbolic link below
-    /// `root` is followed.
-    pub fn has_reached(root: Option<Arc<Path>>, path: &Path, head: &Head) -> bool {
+    /// Whether this file, at `path`, has the state `head`, or has gone on from it; false if it cannot be read. Its WAL is the
+    /// better witness, because a power cut may leave the note ahead of the commits. So the note only counts if the WAL
+    /// has restarted, and `may_be_newer` says that its content is no earlier state. No symbolic link below `root` is
+    /// followed.
+    pub fn has_reached(self, root: Option<Arc<Path>>, path: &Path, head: &Head, may_be_newer: bool) -> bool {
         match find_in_wal(root, path, head) {
             Some(Resumption::Continued) => true,
-            Some(Resumption::OtherWal) => read_note(path).acknowledged == head.checksum,
-            Some(Resumption::LostTail) | None => false,
+            Some(Resumption::OtherWal) if may_be_newer => {
+                // A file that stayed where it was may have sent its last commits in vain.
+                let is_recent = |moved: Move| head.commit_time_ms.saturating_sub(moved.current_at_ms) <= MAX_LAG_MS;
+                read_note(path).shipped == head.checksum || self.moved.is_some_and(is_recent)
+            }
+            _ => false,
         }
     }
 
@@ -122,16 +128,16 @@ pub(super) fn note_claim(path: &Path, label: &str, granted: &Granted) {
     // Commit times never go back, but clocks may.
     let (copy, current_at_ms) = (granted.copy, granted.cluster_time_ms.max(head.commit_time_ms));
     let here = whereabouts(&stat, machine(), label);
-    write_note(path, &FileNote { copy, state, current_at_ms, acknowledged: head.checksum, ..here });
+    write_note(path, &FileNote { copy, state, current_at_ms, shipped: head.checksum, ..here });
 }
 
-/// Records in the file at `path` that the cluster has acknowledged `state`, a commit of about this time.
+/// Records in the file at `path` that `state`, a commit of this time, was sent to the cluster.
 pub(super) fn renew_note(path: &Path, shared: &Shared, state: Checksum, commit_time_ms: i64) {
     let _alone = shared.note.lock();
     let note = read_note(path);
     if note.place != 0 {
         let current_at_ms = commit_time_ms.max(note.current_at_ms);
-        write_note(path, &FileNote { acknowledged: state.0, current_at_ms, ..note });
+        write_note(path, &FileNote { shipped: state.0, current_at_ms, ..note });
     }
 }
 
@@ -141,6 +147,6 @@ pub(crate) fn note_stop(path: &Path, shared: &Shared) {
     let (_alone, head) = (shared.note.lock(), shared.status().head);
     let note = read_note(path);
     if note.state == Some(State { lineage: head.lineage.0, ..State::default() }) {
-        write_note(path, &FileNote { stopped_at: head.txid.0, acknowledged: head.checksum.0, ..note });
+        write_note(path, &FileNote { stopped_at: head.txid.0, shipped: head.checksum.0, ..note });
     }
 }

@@ -19,6 +19,7 @@ use seawall_host::probe::{mutant, sometimes};
 use seawall_host::task::OwnedTask;
 use seawall_host::time::{self, Instant};
 use seawall_host::watch::ChangeSignal;
+use seawall_proto::checksum::Checksum;
 use seawall_proto::position::{Epoch, PageNumber, Position, Txid};
 use seawall_proto::v1::AppendResponse;
 
@@ -92,10 +93,8 @@ pub(super) struct Session<'a> {
     warned: bool,
     /// When something was last committed during this claim, apart from what it started with.
     used: Option<Instant>,
-    /// The time of the last commit that was captured, in milliseconds since 1970.
-    commit_time_ms: i64,
-    /// The state in the file's note.
-    noted: Position,
+    /// The last state that was sent, with its commit time in milliseconds since 1970, until the file's note has it.
+    unnoted: Option<(Checksum, i64)>,
     /// When the note may be renewed again.
     next_note: Instant,
 }
@@ -144,8 +143,7 @@ impl<'a> Session<'a> {
             scrub_next: None,
             warned: false,
             used: None,
-            commit_time_ms: 0,
-            noted: head,
+            unnoted: None,
             next_note: now,
         }
     }
@@ -216,7 +214,7 @@ impl<'a> Session<'a> {
         for piece in step.pieces {
             let ends = piece.end.is_some();
             if let Some(end) = &piece.end {
-                self.commit_time_ms = end.summary.last_commit_time_ms;
+                self.unnoted = Some((end.summary.checksum_after, end.summary.last_commit_time_ms));
             }
             for part in self.outbox.add(piece) {
                 self.count_bytes(part.payload.len());
@@ -277,7 +275,7 @@ impl<'a> Session<'a> {
     /// Ends this session if nobody has the database open and nothing is left to do.
     fn suspend(&self) -> Result<(), End> {
         let is_shipped = self.caught_up && self.outbox.segments() == 0;
-        let is_done = is_shipped && self.noted == self.head && self.waiting.is_empty();
+        let is_done = is_shipped && self.unnoted.is_none() && self.waiting.is_empty();
         if !is_done || self.used.is_some_and(|at| at.elapsed() < IDLE_TIMEOUT) {
             return Ok(());
         }

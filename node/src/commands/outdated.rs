@@ -72,7 +72,7 @@ impl<F: AsyncFn() -> bool> Judge<'_, F> {
             return Verdict::Replaceable;
         }
         let head = self.node.replica().database(name).map(|view| view.head).filter(|head| head.txid > 0);
-        claim.reached = reached(path, head.clone()).await;
+        claim.reached = reached(copy, path, head.clone()).await;
         if claim.reached.is_some() && self.status(name, &claim, restored, deadline).await == CopyStatus::Current {
             return Verdict::KnownByContent;
         }
@@ -196,9 +196,10 @@ async fn copy_at(path: &Path) -> Option<LocalCopy> {
     task::blocking(move || LocalCopy::at(&path, &label_of(&path))).await.ok()
 }
 
-async fn reached(path: &Path, head: Option<Head>) -> Option<u64> {
+/// The checksum of `head`, if the file seems to have reached it. The agent still checks that it is no earlier state.
+async fn reached(copy: LocalCopy, path: &Path, head: Option<Head>) -> Option<u64> {
     let (path, head) = (path.to_owned(), head?);
-    task::blocking(move || LocalCopy::has_reached(None, &path, &head).then_some(head.checksum)).await.ok()?
+    task::blocking(move || copy.has_reached(None, &path, &head, true).then_some(head.checksum)).await.ok()?
 }
 
 async fn checksum_of(path: &Path) -> Option<u64> {

@@ -9,8 +9,8 @@ use seawall_host::process;
 use seawall_host::time::Instant;
 use seawall_proto::cluster_uuid;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::v1::{Head, State};
-use seawall_server::fanout::has_gone_on;
+use seawall_proto::v1::{ClaimRequest, Head, State};
+use seawall_server::fanout::{CopyStatus, FollowedCopy, has_gone_on};
 use seawall_server::node::Node;
 
 use super::error::CommandError;
@@ -42,31 +42,41 @@ pub(super) async fn refuse_replaced(config: &RunConfig, node: &Node) -> Result<(
     }
     if let Some((database, cause)) = silent {
         warn_of_doubt(database, &cause);
-    } else if let Some((name, original)) = cloned_from(node, &names).await {
-        return Err(out_of_date(config, name, &format!("this is a copy of {original}, which has committed since")));
+    } else if let Some((name, cause)) = outrun_by_twin(node, &names).await {
+        return Err(out_of_date(config, name, &cause));
     }
     Ok(())
 }
 
-/// A database that this node got under another host name, and of which destinations have more, with its agent's label.
-/// Under the same name, the machine was rolled back, and goes on from there.
+/// A database that another machine with a clone of this disk, or with its original, has continued, and what shows that.
+/// Under the same host name, the machine was rolled back, and goes on from there.
 ///
 /// Every new container has another name, so this only looks at the databases that changed last.
-async fn cloned_from<'a>(node: &Node, names: &'a [DatabaseName]) -> Option<(&'a DatabaseName, String)> {
+async fn outrun_by_twin<'a>(node: &Node, names: &'a [DatabaseName]) -> Option<(&'a DatabaseName, String)> {
     let replica = node.replica();
     // A recovered node may lack commits. Any node may not have applied its own log yet.
     if cluster_uuid::is_recovered(&replica.cluster_uuid()) || !replica.catch_up(LOOK_TIMEOUT).await {
         return None;
     }
     let here = format!("{}:", process::host_name());
-    let views = names.iter().filter_map(|name| Some((name, replica.database(name)?)));
-    let mut foreign: Vec<_> = views.filter(|(_, view)| !view.agent_label.starts_with(&here)).collect();
-    foreign.sort_by_key(|(_, view)| Reverse(view.head.commit_time_ms));
-    let (destinations, deadline) = (&node.destinations().list(), Instant::now() + LOOK_TIMEOUT);
-    let looks = foreign.into_iter().take(LOOKS_AT_ONCE).map(async |(name, view)| {
+    let mut views: Vec<_> = names.iter().filter_map(|name| Some((name, replica.database(name)?))).collect();
+    views.sort_by_key(|(_, view)| Reverse(view.head.commit_time_ms));
+    let (destinations, deadline, here) = (&node.destinations().list(), Instant::now() + LOOK_TIMEOUT, &here);
+    let looks = views.into_iter().take(LOOKS_AT_ONCE).map(async |(name, view)| {
         let Head { lineage, txid, checksum, .. } = view.head;
-        let state = State { lineage, txid, checksum, fenced: false };
-        has_gone_on(destinations, name, state, deadline).await.then_some((name, view.agent_label))
+        if !has_gone_on(destinations, name, State { lineage, txid, checksum, fenced: false }, deadline).await {
+            return None;
+        } else if !view.agent_label.starts_with(here) {
+            return Some((name, format!("this is a copy of {}, which has committed since", view.agent_label)));
+        }
+        let noted = Some(State { lineage, ..State::default() });
+        let claim = ClaimRequest { file: view.file, noted, agent_label: view.agent_label, ..ClaimRequest::default() };
+        match FollowedCopy::of(&claim)?.status(destinations, name).await {
+            CopyStatus::Superseded(label) if !label.is_empty() && !label.starts_with(here) => {
+                Some((name, format!("it has moved to {label}, which has committed since")))
+            }
+            _ => None,
+        }
     });
     join_all(looks).await.into_iter().flatten().next()
 }

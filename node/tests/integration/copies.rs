@@ -3,11 +3,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use prost::Message;
 use seawall_host::local;
 use seawall_proto::FILE_NOTE;
+use seawall_proto::file_note::MAX_LAG_MS;
 use seawall_proto::v1::FileNote;
 
 use crate::lineages::{SEED, compare};
@@ -155,11 +156,18 @@ fn mount(original: &Path, snapshot: &Path, name: &str) -> PathBuf {
     mounted
 }
 
-/// Waits until the note of `database` has the newest state.
+/// Waits until the note of `database` has the newest state, and no more.
 fn wait_for_note(cluster: &Cluster, database: &Path) {
     cluster.sync_until_done("app", "all", TIMEOUT);
     let receipt = cluster.sync("app", "quorum", "60s").unwrap();
-    wait_for("the note", TIMEOUT, || receipt["checksum"] == format!("{:016x}", note_of(database).acknowledged));
+    wait_for("the note", TIMEOUT, || receipt["checksum"] == format!("{:016x}", note_of(database).shipped));
+    wait_until_note_is_old(database);
+}
+
+/// A note speaks for the commits of the next moment too.
+fn wait_until_note_is_old(database: &Path) {
+    let age_ms = || UNIX_EPOCH.elapsed().unwrap().as_millis() as i64 - note_of(database).current_at_ms;
+    wait_for("an old note", TIMEOUT, || age_ms() > 10 * MAX_LAG_MS);
 }
 
 #[test]
@@ -192,6 +200,7 @@ fn a_disk_that_has_moved_is_followed_but_a_snapshot_from_a_moment_before_is_not(
     cluster.lose_nodes();
     cluster.start_nodes();
     let clone = mount(&database, &snapshot, "second-clone.db");
+    application::write(&clone, SEED, Some(3));
     assert_refused(&mut cluster, &clone);
     let moved = mount(&database, &salvaged, "moved-again.db");
     ship(&mut cluster, &moved, 5);
@@ -221,6 +230,11 @@ fn a_disk_that_moves_after_a_power_cut_is_followed_only_if_it_has_the_last_commi
     // Only the header is left.
     fs::File::options().write(true).open(cluster.path("first.db-wal")).unwrap().set_len(32).unwrap();
     assert_refused(&mut cluster, &moved);
+    // Whoever opens and closes it takes the WAL away, but its content is still an earlier state.
+    let closed = mount(&database, &lost_tail, "closed.db");
+    rusqlite::Connection::open(&closed).unwrap().execute_batch("DELETE FROM t WHERE 0").unwrap();
+    assert!(!cluster.path("closed.db-wal").exists());
+    assert_refused(&mut cluster, &closed);
     cluster.move_database(mount(&database, &synced, "second.db"));
     cluster.start_agent();
     cluster.sync_until_done("app", "quorum", TIMEOUT);
@@ -263,10 +277,7 @@ fn the_agent_renews_the_note_without_taking_that_for_a_change_of_the_file() {
     commit();
     let renewed = note_of(&database);
     assert!(renewed.current_at_ms > claimed.current_at_ms);
-    assert_eq!(
-        FileNote { current_at_ms: claimed.current_at_ms, acknowledged: claimed.acknowledged, ..renewed },
-        claimed
-    );
+    assert_eq!(FileNote { current_at_ms: claimed.current_at_ms, shipped: claimed.shipped, ..renewed }, claimed);
     let log = cluster.log_of("agent").split_off(logged);
     assert!(!log.contains("comparing"), "{log}");
 }
@@ -328,6 +339,7 @@ fn the_application_starts_on_a_disk_that_has_moved_but_not_on_its_snapshot() {
     application::create(&path("app.db"));
     for copy in ["snapshot.db", "disk.db"] {
         stdout(&start("app.db"));
+        wait_until_note_is_old(&path("app.db"));
         application::write(&path("app.db"), SEED, Some(5));
         duplicate(&path("app.db"), path(copy));
         application::write(&path("app.db"), SEED, Some(1));
@@ -360,13 +372,13 @@ fn a_file_that_was_restored_before_the_last_commits_is_replaced_unless_it_has_it
 }
 
 #[test]
-fn the_application_does_not_start_on_an_old_clone_of_a_whole_disk_under_another_name() {
+fn the_application_does_not_start_on_a_whole_disk_whose_clone_or_original_has_gone_on() {
     let unshare = ["--user", "--map-root-user", "--uts"];
     if !may_unshare(&unshare) {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let (disk, clone) = (directory.path().join("disk"), directory.path().join("clone"));
+    let [disk, clone, successor] = ["disk", "clone", "successor"].map(|name| directory.path().join(name));
     let start = |host: &str, disk: &Path| {
         let script = format!("hostname {host} && exec \"$0\" run app.db file://../backups/app -- true");
         let mut command = Command::new("unshare");
@@ -381,6 +393,12 @@ fn the_application_does_not_start_on_an_old_clone_of_a_whole_disk_under_another_
     stdout(&start("second", &disk));
     let log = String::from_utf8(start("third", &clone).stderr).unwrap();
     assert!(log.contains("this is a copy of first:"), "{log}");
+
+    duplicate(&disk, successor.clone());
+    application::write(&successor.join("app.db"), SEED, Some(5));
+    stdout(&start("fourth", &successor));
+    let log = String::from_utf8(start("second", &disk).stderr).unwrap();
+    assert!(log.contains("it has moved to fourth:"), "{log}");
 }
 
 #[test]

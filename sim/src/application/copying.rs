@@ -8,7 +8,7 @@ use seawall_host::local;
 use seawall_proto::FILE_NOTE;
 use seawall_proto::v1::FileNote;
 
-/// The age of an old snapshot, in milliseconds.
+/// How long before a snapshot the last commit was, in milliseconds. Clocks jump, so a moment would not be enough.
 const SNAPSHOT_AGE_MS: i64 = 86_400_000;
 
 /// What a copy of a database's file stands for.
@@ -35,14 +35,13 @@ impl Copying {
         let Some(value) = local::attribute(original, FILE_NOTE) else { return Ok(()) };
         let note = FileNote::from_attribute(Some(value));
         let stat = local::stat(copy)?.ok_or(io::ErrorKind::NotFound)?;
-        let snapshot = FileNote { inode: stat.identity.inode, created_ns: stat.created_ns, ..note };
+        let (inode, created_ns) = (stat.identity.inode, stat.created_ns);
+        let snapshot = FileNote { inode, created_ns, current_at_ms: note.current_at_ms - SNAPSHOT_AGE_MS, ..note };
         let note = match self {
             Self::Plain => return Ok(()),
             Self::Duplicate => note,
             Self::Snapshot => snapshot,
-            Self::OldSnapshot => {
-                FileNote { current_at_ms: note.current_at_ms - SNAPSHOT_AGE_MS, acknowledged: 0, ..snapshot }
-            }
+            Self::OldSnapshot => FileNote { shipped: 0, ..snapshot },
             Self::LeftBehind => FileNote { place: 0, ..note },
         };
         local::set_attribute(copy, FILE_NOTE, &note.encode_to_vec())

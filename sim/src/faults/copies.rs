@@ -52,7 +52,7 @@ async fn elsewhere(stage: &Stage, host: &Host) -> Result<(), SourceError> {
     if !host.acknowledgements.all().iter().any(|acknowledged| acknowledged.database == name) {
         return Ok(());
     }
-    let ways = [Copying::Plain, Copying::Duplicate, Copying::Snapshot];
+    let ways = [Copying::Plain, Copying::Duplicate, Copying::Snapshot, Copying::Snapshot];
     let (alone, copying) = draw(|random| (random.chance(0.5), ways[random.index(ways.len())]));
     // A snapshot is as good as its disk until the original goes on, and again if a fault takes the original back.
     let at_work = if copying == Copying::Snapshot { Some(host.at_work.lock().await) } else { None };

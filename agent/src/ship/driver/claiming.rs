@@ -45,7 +45,8 @@ impl Driver {
                     return Ok(Some(granted));
                 }
                 Ok(Outcome::OtherCopy(other)) => {
-                    let reached = self.reached(other.head.clone()).await;
+                    let reached =
+                        self.reached(file, other.head.clone(), checksum.is_some() && other.found.is_none()).await;
                     if reached.is_some() && reached != request.reached {
                         request.reached = reached;
                         continue;
@@ -90,10 +91,12 @@ impl Driver {
         }
     }
 
-    /// The checksum of `head`, if the file has reached that state.
-    async fn reached(&self, head: Option<Head>) -> Option<u64> {
+    /// The checksum of `head`, if the file has reached that state; see [`LocalCopy::has_reached`].
+    async fn reached(&self, file: LocalCopy, head: Option<Head>, may_be_newer: bool) -> Option<u64> {
         let (root, path, head) = (self.config.root.clone(), self.config.path.clone(), head?);
-        task::blocking(move || LocalCopy::has_reached(root, &path, &head).then_some(head.checksum)).await.ok()?
+        task::blocking(move || file.has_reached(root, &path, &head, may_be_newer).then_some(head.checksum))
+            .await
+            .ok()?
     }
 
     /// Remembers that the cluster follows another file than this one, unless it may be the wrong cluster.

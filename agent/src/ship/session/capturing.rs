@@ -23,7 +23,7 @@ const HOLD_EVERY: Duration = Duration::from_millis(10);
 /// How often the note in the file of a busy database is renewed.
 const NOTE_EVERY: Duration = Duration::from_millis(10);
 /// Commits wait for that, so on a slow file system it only gets one part in this many of the time.
-const NOTE_SHARE: u32 = 50;
+const NOTE_SHARE: u32 = 10;
 
 /// A source that a session shares with the keeper of its WAL.
 pub(super) type SharedSource = Arc<Mutex<Source>>;
@@ -93,23 +93,22 @@ impl Session<'_> {
         with(&self.source, Source::step).await?.map_err(end_of)
     }
 
-    /// Notes in the file what is acknowledged, now or soon.
+    /// Notes in the file what was sent, now or soon.
     pub(super) async fn keep_note_current(&mut self) -> Result<(), End> {
-        let (head, now) = (self.head, Instant::now());
-        if head == self.noted {
-            return Ok(());
-        } else if now < self.next_note {
+        let Some((state, time_ms)) = self.unnoted else { return Ok(()) };
+        let now = Instant::now();
+        if now < self.next_note {
             self.pace.within(self.next_note - now, now);
             return Ok(());
         }
-        let (path, shared, time_ms) = (self.config.path.clone(), Arc::clone(self.shared), self.commit_time_ms);
+        let (path, shared) = (self.config.path.clone(), Arc::clone(self.shared));
         let renewing = with(&self.source, move |source| {
             let began = Instant::now();
-            source.change_attributes(|| renew_note(&path, &shared, head.checksum, time_ms));
+            source.change_attributes(|| renew_note(&path, &shared, state, time_ms));
             began.elapsed()
         });
         let pause = (renewing.await? * NOTE_SHARE).clamp(NOTE_EVERY, SLOW_POLL);
-        (self.noted, self.next_note) = (head, now + pause);
+        (self.unnoted, self.next_note) = (None, now + pause);
         Ok(())
     }
 

@@ -5,14 +5,12 @@ use std::sync::Arc;
 use seawall_destination::NamedDestination;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
+use seawall_proto::file_note::MAX_LAG_MS;
 use seawall_proto::position::{Lineage, Txid};
 use seawall_proto::v1::Move;
 
 use super::newer_state::readable;
 use crate::restore::{SourceObject, list_segments, time_of_state};
-
-/// How far a file's note may lag behind its commits. A power cut may undo the last 30 seconds of changes to attributes.
-const MAX_LAG_MS: i64 = 35_000;
 
 /// The states of a lineage at destinations. Encrypted ones only show txids: checksums are meaningless there.
 #[derive(Debug)]
@@ -60,7 +58,7 @@ impl Uploaded {
         } else if moved.stopped_at > 0 {
             Txid(moved.stopped_at) < self.last
         } else {
-            // It may have been salvaged from the same disaster, with commits that neither its note nor a destination has.
+            // It may have been salvaged from the same disaster, with commits that no destination has.
             let lag_ms = self.commit_time_ms.map_or(0, |time| time.saturating_sub(moved.current_at_ms));
             checksum.is_none_or(|checksum| self.all.contains(&checksum)) || lag_ms > MAX_LAG_MS
         }
@@ -85,12 +83,12 @@ mod tests {
             let moved = Move { is_duplicate: true, stopped_at, current_at_ms };
             uploaded.is_ahead_of(moved, checksum.map(Checksum))
         };
-        assert!(is_ahead(0, 90_000, None), "its content is needed");
-        assert!(!is_ahead(0, 90_000, Some(10)));
-        assert!(is_ahead(0, 90_000, Some(7)), "an earlier state");
-        assert!(is_ahead(0, 0, Some(10)), "an old note");
+        assert!(is_ahead(0, 100_000, None), "its content is needed");
+        assert!(!is_ahead(0, 100_000, Some(10)));
+        assert!(is_ahead(0, 100_000, Some(7)), "an earlier state");
+        assert!(is_ahead(0, 99_000, Some(10)), "a snapshot from a second before");
         assert!(!is_ahead(0, 0, Some(9)), "the newest state");
-        assert!(is_ahead(8, 90_000, Some(10)), "the original went on after that stop");
+        assert!(is_ahead(8, 100_000, Some(10)), "the original went on after that stop");
         assert!(!is_ahead(9, 0, None));
     }
 }

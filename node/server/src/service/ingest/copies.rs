@@ -71,13 +71,15 @@ fn is_followed(view: &DatabaseView, last_change: Txid, claim: &v1::ClaimRequest,
         if moved.is_duplicate {
             // Its note may be newer than its content, unless it was made after the agent had stopped.
             let is_early = Txid(moved.stopped_at) < last_change && !mutant("stale-duplicate-taken-for-a-move");
-            is_early || is_of_earlier || claim.is_superseded
+            is_early || claim.is_superseded
         } else {
             // A disk usually moves because its machine has died.
             claim.reached != Some(view.head.checksum) && !mutant("snapshot-taken-for-its-disk")
         }
     };
-    known.copy == claimed.copy && !has_rival && !move_of(view, claim).is_some_and(is_stale)
+    // The txids and times of another lineage say nothing.
+    let is_outdated = move_of(view, claim).is_some_and(|moved| is_of_earlier || is_stale(moved));
+    known.copy == claimed.copy && !has_rival && !is_outdated
 }
 
 /// How the claimed file has moved from where the known one is: mostly, as its note says.
