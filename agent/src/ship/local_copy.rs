@@ -56,10 +56,11 @@ impl LocalCopy {
         self.noted.filter(|noted| noted.txid > 0 && noted.txid == self.stopped_at && !noted.fenced)
     }
 
-    /// Whether this file, at `path`, has the state `head`, or has gone on from it; false if it cannot be read. Its WAL is the
-    /// better witness, because a power cut may leave the note ahead of the commits. So the note only counts if the WAL
-    /// has restarted, and `may_be_newer` says that its content is no earlier state. No symbolic link below `root` is
-    /// followed.
+    /// Whether this file, at `path`, has the state `head`, or has gone on from it; false if it cannot be read. No symbolic
+    /// link below `root` is followed.
+    ///
+    /// A power cut may leave the note ahead of the commits. So the note only counts if the WAL has restarted, and
+    /// `may_be_newer` says that the content is no earlier state.
     pub fn has_reached(self, root: Option<Arc<Path>>, path: &Path, head: &Head, may_be_newer: bool) -> bool {
         match find_in_wal(root, path, head) {
             Some(Resumption::Continued) => true,

@@ -45,12 +45,15 @@ impl Driver {
                     return Ok(Some(granted));
                 }
                 Ok(Outcome::OtherCopy(other)) => {
-                    let reached =
-                        self.reached(file, other.head.clone(), checksum.is_some() && other.found.is_none()).await;
-                    if reached.is_some() && reached != request.reached {
-                        request.reached = reached;
-                        continue;
-                    } else if checksum.is_none() {
+                    // Only once: the head may keep changing.
+                    if request.reached.is_none() {
+                        let may_be_newer = checksum.is_some() && other.found.is_none();
+                        request.reached = self.reached(file, other.head.clone(), may_be_newer).await;
+                        if request.reached.is_some() {
+                            continue;
+                        }
+                    }
+                    if checksum.is_none() {
                         return Ok(None);
                     }
                     sometimes("copy refused that does not continue the newest state");
@@ -86,6 +89,7 @@ impl Driver {
                     error.to_string()
                 }
             };
+            request.reached = None;
             self.set(DatabaseState::Claiming, problem);
             time::sleep(random::jitter(CLAIM_PAUSE)).await;
         }
