@@ -43,6 +43,7 @@ mod log_crash;
 mod log_file;
 mod machines;
 mod one_machine;
+mod one_machine_losses;
 mod patterns;
 mod quotas;
 mod reload;
