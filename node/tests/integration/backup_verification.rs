@@ -101,6 +101,16 @@ async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
+/// Waits until a destination has the objects from `before` again. It may have a snapshot too: a verification asks for
+/// one if an object vanishes after it was listed.
+async fn until_back(cluster: &Cluster, folder: &str, before: &BTreeMap<String, Vec<u8>>) {
+    until("everything is back", || {
+        let now = objects(cluster, folder);
+        before.iter().all(|(name, content)| now.get(name) == Some(content))
+    })
+    .await;
+}
+
 /// Waits until no node's log has the transactions up to `txid`.
 async fn until_gone_from_logs(cluster: &Cluster, txid: u64) {
     let name = "app".parse().unwrap();
@@ -141,7 +151,7 @@ async fn what_one_destination_loses_and_damages_is_replaced_from_the_other() {
     assert!(log.len() >= 6 && before.keys().eq(objects(&cluster, "b").keys()), "{log:?}");
     fs::remove_file(path(&cluster, "a", &log[0])).unwrap();
     damage(&cluster, "a", &log[1]);
-    until("everything is as it was", || objects(&cluster, "a") == before).await;
+    until_back(&cluster, "a", &before).await;
     let is_told = |status: &v1::GetStatusResponse| {
         let (a, b) = (found(status, "a"), found(status, "b"));
         (a.txid, a.healed, a.problems, b.txid) == (120, 2, 0, 120)
@@ -196,7 +206,7 @@ async fn what_all_destinations_lost_is_replaced_from_the_log_as_long_as_that_has
         fs::remove_file(path(&cluster, folder, &log[3])).unwrap();
     }
     for folder in PLACES {
-        until("everything is as it was", || objects(&cluster, folder) == before).await;
+        until_back(&cluster, folder, &before).await;
     }
     // These pages are no real database, so SQLite reports errors.
     let is_told = |status: &v1::GetStatusResponse| {
