@@ -12,12 +12,12 @@ use seawall_host::{process, time};
 use seawall_proto::database_name::DatabaseName;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use crate::capture::SuspendedCapture;
+use crate::capture::{SuspendedCapture, with_wal};
 use crate::databases::Databases;
 use crate::finder::{FileEvent, Finder, Ring};
 use crate::observe::{observe, show_at_rest};
 use crate::search::{Search, covers};
-use crate::ship::{Cluster, Driver, DriverConfig, Shared, with_wal};
+use crate::ship::{Cluster, Driver, DriverConfig, Shared};
 use crate::{AgentSizes, DatabaseConfig, DatabaseHandle, DatabaseState, SyncError};
 
 /// How many databases are started at a time: opened, claimed and compared.
@@ -34,6 +34,8 @@ pub(crate) struct Common {
     pub(crate) sizes: AgentSizes,
     /// See [`DriverConfig::known_defects`].
     pub(crate) known_defects: Arc<Mutex<BTreeSet<String>>>,
+    /// See [`DriverConfig::sync_turn`].
+    pub(crate) sync_turn: Arc<Semaphore>,
 }
 
 /// All databases of an agent.
@@ -150,7 +152,7 @@ impl Fleet {
     fn add(&mut self, config: DatabaseConfig, root: Option<Arc<Path>>) {
         let DatabaseConfig { path, name, take_over, new_lineage } = config;
         let shared = Arc::new(Shared::default());
-        let Common { agent_id, cluster, sizes, known_defects } = &self.common;
+        let Common { agent_id, cluster, sizes, known_defects, sync_turn } = &self.common;
         let label = label_of(&path);
         self.databases.insert(DatabaseHandle {
             name: name.clone(),
@@ -158,8 +160,18 @@ impl Fleet {
             shared: Arc::clone(&shared),
             cluster: cluster.another(),
         });
-        let (agent_id, sizes, known_defects) = (*agent_id, sizes.clone(), Arc::clone(known_defects));
-        let driver = DriverConfig { path, root, name, take_over, new_lineage, agent_id, label, sizes, known_defects };
+        let driver = DriverConfig {
+            path,
+            root,
+            name,
+            take_over,
+            new_lineage,
+            agent_id: *agent_id,
+            label,
+            sizes: sizes.clone(),
+            known_defects: Arc::clone(known_defects),
+            sync_turn: Arc::clone(sync_turn),
+        };
         self.start(Box::new(Driver::new(driver, cluster.another(), shared)));
     }
 

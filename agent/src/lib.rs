@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join, join_all};
 use seawall_host::net::{Address, Credentials, Server};
 use seawall_host::task::OwnedTask;
 use seawall_host::{local, random, task, time};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::Epoch;
 use seawall_proto::v1::ReleaseRequest;
+use tokio::sync::Semaphore;
 
 pub mod capture;
 pub mod wal;
@@ -42,7 +43,7 @@ pub use leader_client::{LeaderClient, Leaderless, Refusal, Reply};
 pub use placement::Placement;
 pub use receipt::Receipt;
 pub use search::{InvalidSearch, Search};
-pub use ship::LocalCopy;
+pub use ship::{LocalCopy, compare_copies};
 pub use sizes::AgentSizes;
 pub use status::{DatabaseState, DatabaseStatus};
 pub use which_cluster::{Verdict, WhichCluster};
@@ -168,7 +169,13 @@ impl Agent {
         let keeping_time = task::spawn_owned(refresh_clock(cluster.another()));
         let attending = task::spawn_owned(attend(cluster.another(), agent_id, databases.clone()));
         let mut fleet = Fleet::new(
-            Common { agent_id, cluster, sizes: config.sizes, known_defects: Arc::default() },
+            Common {
+                agent_id,
+                cluster,
+                sizes: config.sizes,
+                known_defects: Arc::default(),
+                sync_turn: Arc::new(Semaphore::new(1)),
+            },
             databases.clone(),
         );
         fleet.follow(config.databases, config.searches);
@@ -233,8 +240,8 @@ impl Agent {
         let claimed = databases.into_iter().zip(drained).filter(|(it, _)| !it.is_unclaimed());
         let complete_ones = claimed.filter_map(|(it, outcome)| Some((it, outcome.ok()?.ok()?)));
         let complete_ones: Vec<_> = complete_ones.collect();
-        note_stops(complete_ones.iter().map(|(database, _)| database)).await;
-        _ = time::timeout(RELEASE_TIMEOUT, release(self.id, complete_ones)).await;
+        let noting = note_stops(complete_ones.iter().map(|(database, _)| database));
+        _ = join(noting, time::timeout(RELEASE_TIMEOUT, release(self.id, complete_ones))).await;
         complete
     }
 }
@@ -243,7 +250,7 @@ impl Agent {
 fn note_stops<'a>(databases: impl Iterator<Item = &'a DatabaseHandle>) -> BoxFuture<'static, ()> {
     let files: Vec<_> = databases.map(|it| (it.path.clone(), Arc::clone(&it.shared))).collect();
     Box::pin(async move {
-        let noting = task::blocking(move || files.iter().for_each(|(path, shared)| ship::note_stop(path, shared)));
+        let noting = task::blocking(move || ship::note_stops(&files));
         _ = time::timeout(RELEASE_TIMEOUT, noting).await;
     })
 }

@@ -8,7 +8,8 @@ use seawall_host::time::{self, Instant};
 use seawall_host::{local, task};
 use seawall_proto::database_name::DatabaseName;
 
-use crate::ship::{Shared, with_wal};
+use crate::capture::with_wal;
+use crate::ship::Shared;
 use crate::status::DatabaseState;
 
 /// How often this is measured.

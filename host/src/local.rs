@@ -166,6 +166,17 @@ pub fn set_attribute(path: &Path, name: &str, value: &[u8]) -> io::Result<()> {
     Ok(rustix::fs::lsetxattr(resolve(path)?, name, value, rustix::fs::XattrFlags::empty())?)
 }
 
+/// Waits until what an application has written to the WAL at `path` is on disk. No symbolic link is followed.
+///
+/// # Errors
+/// Whatever `open` or `fdatasync` give other than "not found": SQLite syncs a database before it deletes the WAL.
+pub fn sync_wal(path: &Path) -> io::Result<()> {
+    match world::current().sync_wal(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        outcome => outcome,
+    }
+}
+
 /// `path` with all symbolic links followed, as SQLite follows them to find where the WAL belongs.
 ///
 /// Links count only if they belong to root, to this program's user, or to the owner of the file that they lead to.

@@ -48,7 +48,7 @@ pub struct SharedFile {
 ///
 /// Whoever owns the directory could put something else there at any time: a symbolic link to a file that he may not use
 /// himself, or a FIFO, which would keep the caller waiting.
-fn open(path: &Path, access: OFlags) -> io::Result<File> {
+pub(crate) fn open(path: &Path, access: OFlags) -> io::Result<File> {
     let flags = access | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
     let opened = match openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS) {
         // Linux before 5.6, or a container that forbids the call.

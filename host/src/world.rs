@@ -1,15 +1,18 @@
 //! The boundary between the product and the machine.
 
 use std::cell::RefCell;
+use std::io;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use rustix::fs::OFlags;
 
 use crate::disk::Disk;
 use crate::local::FileTime;
 use crate::net::Network;
+use crate::shared_file;
 use crate::time::{Instant, UnixMillis};
 use crate::watch::{ChangeSignal, OnChange, Watch};
 
@@ -32,6 +35,14 @@ pub trait World: Send + Sync + 'static {
     /// Whether a file that changed at `changed` may change again without getting a later time.
     fn is_fresh(&self, changed: FileTime) -> bool {
         changed.is_recent()
+    }
+    /// Syncs the WAL at `path`, which has no symbolic link in it. This blocks.
+    ///
+    /// # Errors
+    /// The operating system's.
+    fn sync_wal(&self, path: &Path) -> io::Result<()> {
+        // SQLite takes no locks on a WAL, so closing it drops none.
+        shared_file::open(path, OFlags::RDONLY)?.sync_data()
     }
     /// Fills `buffer` with random bytes.
     fn fill_random(&self, buffer: &mut [u8]);

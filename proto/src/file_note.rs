@@ -2,11 +2,7 @@
 
 use prost::Message;
 
-use crate::v1::{FileNote, Move};
-
-/// How far [`FileNote::current_at_ms`] may lag behind the commits that were shipped: an agent renews it every 10 ms at
-/// most. A power cut may undo seconds of that, but such a file cannot be told from a snapshot.
-pub const MAX_LAG_MS: i64 = 50;
+use crate::v1::{FileNote, Head, Move};
 
 impl FileNote {
     /// The note in the value of the attribute [`FILE_NOTE`](crate::FILE_NOTE); an empty one if there is no valid note.
@@ -21,8 +17,20 @@ impl FileNote {
         (self.place != 0 && self.place != actual.place).then_some(Move {
             is_duplicate: self.inode != actual.inode || is_recreated,
             stopped_at: self.stopped_at,
-            current_at_ms: self.current_at_ms,
+            shipped_txid: self.shipped_txid,
+            shipped_time_ms: self.shipped_time_ms,
         })
+    }
+
+    /// The last state that the file is known to have had: one that was restored to it, or shipped from it. Its commit
+    /// time is 0 if that is not known.
+    pub fn last_state(&self) -> Option<Head> {
+        let state = self.state?;
+        let (txid, checksum, commit_time_ms) = match state.txid {
+            0 => (self.shipped_txid, self.shipped_checksum, self.shipped_time_ms),
+            restored => (restored, state.checksum, 0),
+        };
+        (txid > 0).then(|| Head { lineage: state.lineage, txid, checksum, commit_time_ms, ..Head::default() })
     }
 }
 

@@ -205,6 +205,11 @@ pub const MUTANTS: &[Mutant] = &[
         "An old copy from another host does not become the newest state",
     ),
     mutant(
+        "note-written-before-sync",
+        "An agent notes a commit in its file before that is on disk, and the disk moves after a power cut.",
+        "An old copy from another host does not become the newest state",
+    ),
+    mutant(
         "stale-copy-followed-after-loss",
         "After the loss of a cluster, the next one follows a snapshot that is older than what the destinations have.",
         "An old copy from another host does not become the newest state",

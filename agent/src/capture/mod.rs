@@ -33,6 +33,7 @@ mod writer;
 pub use error::{CaptureError, Discontinuity, OpenError};
 pub use following::{Capture, Look, Progress};
 pub use open_wal::Obstacle;
+pub(crate) use paths::with_wal;
 pub use resume::Resumption;
 pub use resync::{Base, Resync};
 pub use sink::Sink;

@@ -26,6 +26,12 @@ impl Paths {
     }
 }
 
+/// Where a database and its WAL are: SQLite puts it next to the file that symbolic links lead to.
+pub(crate) fn with_wal(path: &Path) -> (PathBuf, PathBuf) {
+    let Paths { database, wal, .. } = Paths::new(&local::resolve(path).unwrap_or_else(|_| path.to_owned()));
+    (database, wal)
+}
+
 /// The file that `path` leads to. Below `root`, symbolic links are left as they are, so that opening the file fails.
 pub(super) fn resolve(root: Option<&Path>, path: &Path) -> Result<PathBuf, OpenError> {
     let resolved = match root.and_then(|root| Some((root, path.strip_prefix(root).ok()?))) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use seawall_proto::database_name::DatabaseName;
+use tokio::sync::Semaphore;
 
 use crate::AgentSizes;
 
@@ -22,4 +23,6 @@ pub(crate) struct DriverConfig {
     pub(crate) sizes: AgentSizes,
     /// Defects of an application's SQLite that are already logged: most databases of a host have the same.
     pub(crate) known_defects: Arc<Mutex<BTreeSet<String>>>,
+    /// Has one permit for the whole agent, which syncs only one WAL at a time.
+    pub(crate) sync_turn: Arc<Semaphore>,
 }

@@ -2,7 +2,6 @@
 
 mod claiming;
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use seawall_host::backoff::Backoff;
 use seawall_host::probe::sometimes;
 use seawall_host::time::Instant;
 use seawall_host::watch::ChangeSignal;
-use seawall_host::{local, random, task, time, watch};
+use seawall_host::{random, task, time, watch};
 use seawall_proto::checksum::Checksum;
 use seawall_proto::position::{Epoch, Lineage, PageSize};
 use seawall_proto::state::PageVector;
@@ -19,13 +18,14 @@ use seawall_proto::v1::Head;
 use super::cluster::Cluster;
 use super::config::DriverConfig;
 use super::end::{End, Suspended, end_of};
-use super::local_copy::{LocalCopy, note_claim};
+use super::local_copy::LocalCopy;
+use super::note::note_claim;
 use super::session::{Claim, QUARANTINED, SCRUB_EVERY, Session};
 use super::shared::Shared;
 use super::source::{NO_HEAD, Source, StartFailed, position_of};
 use super::waiting::Waiting;
 use crate::SyncError;
-use crate::capture::{Capture, CaptureError, OpenError, SuspendedCapture};
+use crate::capture::{Capture, CaptureError, OpenError, SuspendedCapture, with_wal};
 use crate::status::DatabaseState;
 
 /// The pause before a database that can't be used is tried again.
@@ -197,7 +197,7 @@ impl Driver {
         let (clock, sizes) = (Arc::clone(self.cluster.clock()), self.config.sizes.clone());
         let waking = task::blocking(move || Source::wake(&capture, head, clock, &sizes)).await;
         let source = waking.map_err(|error| End::Unusable(error.to_string()))?.map_err(end_of)?;
-        Ok((source, Claim { epoch, head, is_new: false, scrubbed }))
+        Ok((source, Claim { epoch, head, granted: None, scrubbed }))
     }
 
     fn watch(&self) -> ChangeSignal {
@@ -227,8 +227,9 @@ impl Driver {
         if head.lineage == 0 {
             return Err(End::Unusable("the cluster granted the claim without a lineage".to_owned()));
         }
-        let (path, label, grant) = (self.config.path.clone(), self.config.label.clone(), granted.clone());
-        let noted = task::blocking(move || note_claim(&path, &label, &grant)).await;
+        let (path, label, shared) = (self.config.path.clone(), self.config.label.clone(), Arc::clone(&self.shared));
+        let (lineage, copy) = (head.lineage, granted.copy);
+        let noted = task::blocking(move || note_claim(&path, &shared, &label, lineage, copy)).await;
         noted.map_err(|error| End::Unusable(error.to_string()))?;
         let page_size = PageSize::new(head.page_size).ok().filter(|size| *size == capture.page_size());
         // Wrong copies are no base for a comparison: everything is shipped.
@@ -262,9 +263,8 @@ impl Driver {
             metrics::counter!("seawall_agent_resyncs_total", "database" => self.config.name.to_string(), "reason" => because)
                 .increment(1);
         }
-        let (epoch, head) = (Epoch(granted.epoch), position_of(&head));
         let scrubbed = compare_because.map(|_| Instant::now());
-        Ok((source, Claim { epoch, head, is_new: true, scrubbed }))
+        Ok((source, Claim { epoch: Epoch(granted.epoch), head: position_of(&head), granted: Some(head), scrubbed }))
     }
 
     /// Starts to follow the database from `head`, whose pages are `base`.
@@ -317,12 +317,4 @@ impl Driver {
         }
         Ok((capture, file))
     }
-}
-
-/// Where a database and its WAL are: SQLite puts it next to the file that symbolic links lead to.
-pub(crate) fn with_wal(path: &Path) -> (PathBuf, PathBuf) {
-    let path = local::resolve(path).unwrap_or_else(|_| path.to_owned());
-    let mut wal = path.clone().into_os_string();
-    wal.push("-wal");
-    (path, wal.into())
 }

@@ -2,10 +2,12 @@
 
 mod capturing;
 mod link;
+mod note_keeper;
 mod pace;
 
 pub(super) use capturing::SCRUB_EVERY;
 use capturing::SharedSource;
+use note_keeper::{NOTE_EVERY, NoteKeeper};
 use pace::Pace;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -19,9 +21,9 @@ use seawall_host::probe::{mutant, sometimes};
 use seawall_host::task::OwnedTask;
 use seawall_host::time::{self, Instant};
 use seawall_host::watch::ChangeSignal;
-use seawall_proto::checksum::Checksum;
 use seawall_proto::position::{Epoch, PageNumber, Position, Txid};
-use seawall_proto::v1::AppendResponse;
+use seawall_proto::segment::SegmentSummary;
+use seawall_proto::v1::{AppendResponse, Head};
 
 use super::cluster::{Cluster, Link};
 use super::config::DriverConfig;
@@ -51,8 +53,8 @@ pub(super) const QUARANTINED: &str = "quarantined";
 pub(super) struct Claim {
     pub(super) epoch: Epoch,
     pub(super) head: Position,
-    /// It was granted a moment ago: there is no need to ask the leader whether it still has that head.
-    pub(super) is_new: bool,
+    /// The cluster's head, if the claim was granted a moment ago: there is no need to ask whether it still has that.
+    pub(super) granted: Option<Head>,
     /// When the database was last compared with what was captured; `None` if this agent has not done so yet.
     pub(super) scrubbed: Option<Instant>,
 }
@@ -93,10 +95,9 @@ pub(super) struct Session<'a> {
     warned: bool,
     /// When something was last committed during this claim, apart from what it started with.
     used: Option<Instant>,
-    /// The last state that was sent, with its commit time in milliseconds since 1970, until the file's note has it.
-    unnoted: Option<(Checksum, i64)>,
-    /// When the note may be renewed again.
-    next_note: Instant,
+    /// The head that was granted, until it is known whether the file has that state.
+    unconfirmed: Option<Head>,
+    note: NoteKeeper,
 }
 
 enum Event {
@@ -114,22 +115,23 @@ impl<'a> Session<'a> {
         waiting: &'a mut Waiting,
         changes: &'a Arc<ChangeSignal>,
         source: Source,
-        Claim { epoch, head, is_new, scrubbed }: Claim,
+        Claim { epoch, head, granted, scrubbed }: Claim,
     ) -> Self {
         waiting.forget_targets();
-        let now = Instant::now();
+        let (now, resyncing, source) = (Instant::now(), source.resyncing(), Arc::new(Mutex::new(source)));
         Self {
             config,
             cluster,
             shared,
             waiting,
             changes,
-            resyncing: source.resyncing(),
-            source: Arc::new(Mutex::new(source)),
+            resyncing,
+            note: NoteKeeper::start(config, shared, &source),
+            source,
             keeper: None,
             epoch,
             head,
-            knows_head: is_new,
+            knows_head: granted.is_some(),
             outbox: Outbox::new(head.txid, head.checksum, &config.sizes),
             link: None,
             sent: VecDeque::new(),
@@ -143,8 +145,7 @@ impl<'a> Session<'a> {
             scrub_next: None,
             warned: false,
             used: None,
-            unnoted: None,
-            next_note: now,
+            unconfirmed: granted,
         }
     }
 
@@ -176,13 +177,9 @@ impl<'a> Session<'a> {
         }
         if self.link.is_none() {
             self.keep_wal();
-            // Connecting may take long.
-            self.next_note = Instant::now();
-            self.keep_note_current().await?;
             self.connect().await?;
         }
         self.drain().await?;
-        self.keep_note_current().await?;
         if self.link.is_none() {
             return Ok(());
         }
@@ -214,7 +211,8 @@ impl<'a> Session<'a> {
         for piece in step.pieces {
             let ends = piece.end.is_some();
             if let Some(end) = &piece.end {
-                self.unnoted = Some((end.summary.checksum_after, end.summary.last_commit_time_ms));
+                self.unconfirmed = None;
+                self.note.sent(head_after(&end.summary));
             }
             for part in self.outbox.add(piece) {
                 self.count_bytes(part.payload.len());
@@ -237,6 +235,9 @@ impl<'a> Session<'a> {
             self.waiting.looked();
         }
         if step.caught_up {
+            if let Some(head) = self.unconfirmed.take_if(|_| !step.is_resyncing) {
+                self.note.sent(head);
+            }
             self.keeper = None;
             self.waiting.captured(step.last);
             self.answer_waiting();
@@ -273,13 +274,20 @@ impl<'a> Session<'a> {
     }
 
     /// Ends this session if nobody has the database open and nothing is left to do.
-    fn suspend(&self) -> Result<(), End> {
+    fn suspend(&mut self) -> Result<(), End> {
         let is_shipped = self.caught_up && self.outbox.segments() == 0;
-        let is_done = is_shipped && self.unnoted.is_none() && self.waiting.is_empty();
+        let is_done = is_shipped && self.waiting.is_empty();
         if !is_done || self.used.is_some_and(|at| at.elapsed() < IDLE_TIMEOUT) {
             return Ok(());
         }
-        let Some(capture) = self.source.lock().suspend() else { return Ok(()) };
+        // In this order: renewing the note changes what is kept of the file.
+        let is_noted = self.note.is_done();
+        let Some(capture) = self.source.try_lock().and_then(|source| source.suspend()) else { return Ok(()) };
+        if !is_noted {
+            self.note.closed();
+            self.pace.within(NOTE_EVERY, Instant::now());
+            return Ok(());
+        }
         let Self { head, epoch, scrubbed, .. } = *self;
         Err(End::Suspended(Box::new(Suspended { capture: Arc::new(capture), head, epoch, scrubbed })))
     }
@@ -362,4 +370,10 @@ impl<'a> Session<'a> {
         let name = self.config.name.to_string();
         metrics::counter!("seawall_agent_resyncs_total", "database" => name, "reason" => reason).increment(1);
     }
+}
+
+/// The state after a segment.
+fn head_after(summary: &SegmentSummary) -> Head {
+    let (lineage, txid, checksum) = (summary.header.lineage.0, summary.header.last.0, summary.checksum_after.0);
+    Head { lineage, txid, checksum, commit_time_ms: summary.last_commit_time_ms, ..Head::default() }
 }

@@ -1,8 +1,10 @@
 //! What a database's task and its handles share.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use parking_lot::Mutex;
+use seawall_proto::v1::Head;
 use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
 
 use crate::capture::SuspendedCapture;
@@ -21,6 +23,9 @@ pub(crate) struct Shared {
     pub(super) requested: Notify,
     /// Held while the note in the file is read, changed and written.
     pub(super) note: Mutex<()>,
+    /// Grows with each claim and each stop. A sync may outlast its session, which must not write the note after that.
+    pub(super) note_generation: AtomicU64,
+    last_sent: Mutex<Option<Head>>,
 }
 
 #[derive(Default)]
@@ -62,6 +67,15 @@ impl Shared {
     /// Changes the status.
     pub(crate) fn update(&self, change: impl FnOnce(&mut DatabaseStatus)) {
         change(&mut self.status.lock());
+    }
+
+    /// The last state of the file that was sent to the cluster.
+    pub(super) fn last_sent(&self) -> Option<Head> {
+        self.last_sent.lock().clone()
+    }
+
+    pub(super) fn set_last_sent(&self, state: Head) {
+        *self.last_sent.lock() = Some(state);
     }
 
     /// Asks for everything committed by now to be shipped.

@@ -6,18 +6,18 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use seawall_agent::{DatabaseState, Databases, LocalCopy, label_of};
+use seawall_agent::{DatabaseState, Databases, LocalCopy, compare_copies, label_of};
 use seawall_host::task;
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Lineage, Txid};
-use seawall_proto::v1::{ClaimRequest, Head, State};
+use seawall_proto::v1::{ClaimRequest, State};
 use seawall_replica::consensus::Replica;
 use seawall_replica::state::DatabaseView;
-use seawall_server::fanout::{CopyStatus, FollowedCopy, has_gone_on};
+use seawall_server::fanout::{CopyStatus, FollowedCopy, has_gone_on, newer_copy};
 use seawall_server::node::Node;
 use seawall_server::restore::SearchScope;
-use seawall_server::service::ingest::may_follow;
+use seawall_server::service::ingest::{is_same_place, may_follow, other_copy};
 
 use super::ask::ask;
 use super::blank::is_blank;
@@ -45,8 +45,11 @@ pub(super) struct Findings {
 }
 
 enum Verdict {
-    /// What the cluster or the destinations say.
-    Status(CopyStatus),
+    Current,
+    /// No destination answers.
+    Unknown,
+    /// With what the newest state is, and the file's.
+    Outdated(String),
     KnownByContent,
     Replaceable,
 }
@@ -61,18 +64,23 @@ struct Judge<'a, F> {
 impl<F: AsyncFn() -> bool> Judge<'_, F> {
     /// Destinations have until `deadline` for the first question.
     async fn verdict(&self, DatabaseConfig { path, name }: &DatabaseConfig, deadline: Instant) -> Verdict {
-        let Some(copy) = copy_at(path).await else { return Verdict::Status(CopyStatus::Current) };
+        let Some(copy) = copy_at(path).await else { return Verdict::Current };
         let (mut claim, restored) =
             (ClaimRequest { agent_label: label_of(path), ..copy.claim() }, copy.restored_as_newest());
-        let status = self.status(name, &claim, restored, deadline).await;
-        if !matches!(status, CopyStatus::Superseded(_)) {
-            return Verdict::Status(status);
+        match self.status(name, &claim, restored, deadline).await {
+            CopyStatus::Current => return Verdict::Current,
+            CopyStatus::Unknown => return Verdict::Unknown,
+            CopyStatus::Superseded(_) => {}
         }
         if is_blank(path).await.unwrap_or(false) {
             return Verdict::Replaceable;
         }
-        let head = self.node.replica().database(name).map(|view| view.head).filter(|head| head.txid > 0);
-        claim.reached = reached(copy, path, head.clone()).await;
+        let (replica, destinations) = (self.node.replica(), self.node.destinations().list());
+        let view = replica.database(name).filter(|view| view.head.txid > 0);
+        if let Some(view) = &view {
+            // The agent still checks that the content is no earlier state.
+            claim.reached = copy.reached(None, path, view.head.clone(), true).await;
+        }
         if claim.reached.is_some() && self.status(name, &claim, restored, deadline).await == CopyStatus::Current {
             return Verdict::KnownByContent;
         }
@@ -80,11 +88,20 @@ impl<F: AsyncFn() -> bool> Judge<'_, F> {
         claim.checksum = checksum_of(path).await;
         // What somebody has restored from another database's backup is not ours to replace.
         let is_in_history = |state: State| {
-            claim.checksum == Some(state.checksum) && head.is_none_or(|head| head.lineage == state.lineage)
+            claim.checksum == Some(state.checksum)
+                && view.as_ref().is_none_or(|view| view.head.lineage == state.lineage)
         };
         match self.status(name, &claim, restored, Instant::now() + ASK_TIMEOUT).await {
             CopyStatus::Superseded(_) if restored.is_some_and(is_in_history) => Verdict::Replaceable,
-            status @ CopyStatus::Superseded(_) => Verdict::Status(status),
+            CopyStatus::Superseded(label) => {
+                let file = (claim.file.map_or(0, |file| file.copy), claim.checksum);
+                // A node that lags knows less than the destinations that have spoken.
+                let other = match view.filter(|view| view.agent_label == label) {
+                    Some(view) => other_copy(replica, name, view, claim.checksum).await,
+                    None => newer_copy(&destinations, name, file, label).await,
+                };
+                Verdict::Outdated(compare_copies(name, &other, copy.last_state()))
+            }
             CopyStatus::Current | CopyStatus::Unknown => Verdict::KnownByContent,
         }
     }
@@ -104,7 +121,7 @@ impl<F: AsyncFn() -> bool> Judge<'_, F> {
         let destinations = self.node.destinations().list();
         match (view, followed, restored) {
             (Some(view), ..) if view.head.txid > 0 => status_in(replica, name, view, claim),
-            (Some(view), ..) if view.agent_label == claim.agent_label => CopyStatus::Current,
+            (Some(view), ..) if is_same_place(&view, claim) => CopyStatus::Current,
             (_, Some(followed), _) => {
                 time::timeout_at(deadline, followed.status(&destinations, name)).await.unwrap_or(CopyStatus::Unknown)
             }
@@ -129,12 +146,9 @@ pub(super) async fn refuse_left_behind(
     let (mut findings, mut outdated, mut unknown) = (Findings::default(), Vec::new(), None);
     while let Some((verdict, DatabaseConfig { path, name })) = verdicts.next().await {
         match verdict {
-            Verdict::Status(CopyStatus::Superseded(label)) => {
-                let label = if label.is_empty() { "another file" } else { &label };
-                outdated.push(format!("{} is out of date: `{name}` has moved to {label}", path.display()));
-            }
-            Verdict::Status(CopyStatus::Unknown) => unknown = Some(name),
-            Verdict::Status(CopyStatus::Current) => {}
+            Verdict::Outdated(comparison) => outdated.push(format!("{} is out of date: {comparison}", path.display())),
+            Verdict::Unknown => unknown = Some(name),
+            Verdict::Current => {}
             Verdict::KnownByContent => findings.known_by_content.push(name.clone()),
             Verdict::Replaceable => _ = findings.replaceable.insert(name.clone()),
         }
@@ -180,8 +194,7 @@ pub(super) async fn wait_for_claims(databases: &Databases, names: &[DatabaseName
 /// What the cluster would say to this claim.
 fn status_in(replica: &Replica, name: &DatabaseName, view: DatabaseView, claim: &ClaimRequest) -> CopyStatus {
     // The application has moved away from such a file, even if it has not written anything since.
-    let is_left_behind =
-        FollowedCopy::of(claim).is_some() && claim.moved.is_none() && view.agent_label != claim.agent_label;
+    let is_left_behind = FollowedCopy::of(claim).is_some() && claim.moved.is_none() && !is_same_place(&view, claim);
     let [checksum, reached] = [claim.checksum, claim.reached].map(|proof| proof.filter(|_| !is_left_behind));
     let claim = ClaimRequest { checksum, reached, ..claim.clone() };
     if may_follow(replica, name, &view, &claim, false) {
@@ -194,12 +207,6 @@ fn status_in(replica: &Replica, name: &DatabaseName, view: DatabaseView, claim: 
 async fn copy_at(path: &Path) -> Option<LocalCopy> {
     let path = path.to_owned();
     task::blocking(move || LocalCopy::at(&path, &label_of(&path))).await.ok()
-}
-
-/// The checksum of `head`, if the file seems to have reached it. The agent still checks that it is no earlier state.
-async fn reached(copy: LocalCopy, path: &Path, head: Option<Head>) -> Option<u64> {
-    let (path, head) = (path.to_owned(), head?);
-    task::blocking(move || copy.has_reached(None, &path, &head, true).then_some(head.checksum)).await.ok()?
 }
 
 async fn checksum_of(path: &Path) -> Option<u64> {

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt, stream};
+use seawall_agent::compare_copies;
 use seawall_host::process;
 use seawall_host::time::Instant;
 use seawall_proto::cluster_uuid;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::v1::{ClaimRequest, Head, State};
-use seawall_server::fanout::{CopyStatus, FollowedCopy, has_gone_on};
+use seawall_server::fanout::{CopyStatus, FollowedCopy, has_gone_on, newer_copy};
 use seawall_server::node::Node;
 
 use super::error::CommandError;
@@ -35,20 +36,20 @@ pub(super) async fn refuse_replaced(config: &RunConfig, node: &Node) -> Result<(
     let mut silent = None;
     while let Some((answer, name)) = looks.next().await {
         match answer {
-            Ok(Some(by)) => return Err(out_of_date(config, name, &format!("{by}, and has committed since"))),
+            Ok(Some(by)) => return Err(out_of_date(config, node, name, by).await),
             Ok(None) => {}
             Err(cause) => silent = silent.or(Some((name, cause))),
         }
     }
     if let Some((database, cause)) = silent {
         warn_of_doubt(database, &cause);
-    } else if let Some((name, cause)) = outrun_by_twin(node, &names).await {
-        return Err(out_of_date(config, name, &cause));
+    } else if let Some((name, by)) = outrun_by_twin(node, &names).await {
+        return Err(out_of_date(config, node, name, by).await);
     }
     Ok(())
 }
 
-/// A database that another machine with a clone of this disk, or with its original, has continued, and what shows that.
+/// A database that another machine with a clone of this disk, or with its original, has continued, and its agent.
 /// Under the same host name, the machine was rolled back, and goes on from there.
 ///
 /// Every new container has another name, so this only looks at the databases that changed last.
@@ -67,21 +68,22 @@ async fn outrun_by_twin<'a>(node: &Node, names: &'a [DatabaseName]) -> Option<(&
         if !has_gone_on(destinations, name, State { lineage, txid, checksum, fenced: false }, deadline).await {
             return None;
         } else if !view.agent_label.starts_with(here) {
-            return Some((name, format!("this is a copy of {}, which has committed since", view.agent_label)));
+            return Some((name, view.agent_label));
         }
         let noted = Some(State { lineage, ..State::default() });
         let claim = ClaimRequest { file: view.file, noted, agent_label: view.agent_label, ..ClaimRequest::default() };
         match FollowedCopy::of(&claim)?.status(destinations, name).await {
-            CopyStatus::Superseded(label) if !label.is_empty() && !label.starts_with(here) => {
-                Some((name, format!("it has moved to {label}, which has committed since")))
-            }
+            CopyStatus::Superseded(label) if !label.is_empty() && !label.starts_with(here) => Some((name, label)),
             _ => None,
         }
     });
     join_all(looks).await.into_iter().flatten().next()
 }
 
-fn out_of_date(config: &RunConfig, name: &DatabaseName, cause: &str) -> CommandError {
+/// `by` is the label of the agent that has continued the database, or empty.
+async fn out_of_date(config: &RunConfig, node: &Node, name: &DatabaseName, by: String) -> CommandError {
+    let own = node.replica().database(name).map(|view| view.head);
+    let cause = compare_copies(name, &newer_copy(&node.destinations().list(), name, (0, None), by).await, own);
     CommandError::failure(format!(
         "the application was not started, because `{name}` is out of date here: {cause}. To continue with the newest \
          state, move {directory} and all databases aside: the others may be out of date too. To keep these copies \

@@ -353,7 +353,7 @@ fn a_copy_that_was_refused_does_not_become_the_newest_by_the_loss_of_the_cluster
     lose_and_recover(&mut cluster);
     cluster.start_node_again(0);
     wait_for("the new cluster refuses it too", TIMEOUT, || {
-        cluster.sync("app", "quorum", "1s").unwrap_err().contains("it was from another file")
+        cluster.sync("app", "quorum", "1s").unwrap_err().contains("was last shipped from another file")
     });
     cluster.take_agent().kill();
     cluster.move_database(moved.clone());

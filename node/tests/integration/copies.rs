@@ -3,17 +3,16 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use prost::Message;
 use seawall_host::local;
 use seawall_proto::FILE_NOTE;
-use seawall_proto::file_note::MAX_LAG_MS;
 use seawall_proto::v1::FileNote;
 
 use crate::lineages::{SEED, compare};
 use crate::support::application::{self, Contents};
-use crate::support::{Cluster, may_unshare, seawall, seawall_in, stdout, wait_for};
+use crate::support::{Cluster, seawall, stdout, wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -28,7 +27,7 @@ fn stopped() -> (Cluster, PathBuf) {
 }
 
 /// Copies a database with its note. A file at `copy` keeps its inode.
-fn duplicate(original: &Path, copy: PathBuf) -> PathBuf {
+pub fn duplicate(original: &Path, copy: PathBuf) -> PathBuf {
     let wal = |database: &Path| PathBuf::from(format!("{}-wal", database.display()));
     if wal(original).exists() {
         fs::copy(wal(original), wal(&copy)).unwrap();
@@ -37,7 +36,7 @@ fn duplicate(original: &Path, copy: PathBuf) -> PathBuf {
     copy
 }
 
-fn note_of(database: &Path) -> FileNote {
+pub fn note_of(database: &Path) -> FileNote {
     FileNote::from_attribute(local::attribute(database, FILE_NOTE))
 }
 
@@ -136,7 +135,7 @@ fn after_a_loss_a_salvaged_duplicate_is_followed_but_not_one_with_an_earlier_sta
     ship(&mut cluster, &original, 5);
     let stale = duplicate(&original, cluster.path("stale.db"));
     application::write(&original, SEED, Some(5));
-    cluster.sync_until_done("app", "all", TIMEOUT);
+    wait_for_note(&cluster, &original);
     cluster.take_agent().kill();
     cluster.lose_nodes();
     cluster.start_nodes();
@@ -148,7 +147,7 @@ fn after_a_loss_a_salvaged_duplicate_is_followed_but_not_one_with_an_earlier_sta
 
 /// Turns the file at `original` into one on a disk in another machine: it keeps its inode, but has another path, and
 /// the content and the note of `snapshot`.
-fn mount(original: &Path, snapshot: &Path, name: &str) -> PathBuf {
+pub fn mount(original: &Path, snapshot: &Path, name: &str) -> PathBuf {
     let mounted = original.with_file_name(name);
     fs::hard_link(original, &mounted).unwrap();
     let mounted = duplicate(snapshot, mounted);
@@ -160,14 +159,7 @@ fn mount(original: &Path, snapshot: &Path, name: &str) -> PathBuf {
 fn wait_for_note(cluster: &Cluster, database: &Path) {
     cluster.sync_until_done("app", "all", TIMEOUT);
     let receipt = cluster.sync("app", "quorum", "60s").unwrap();
-    wait_for("the note", TIMEOUT, || receipt["checksum"] == format!("{:016x}", note_of(database).shipped));
-    wait_until_note_is_old(database);
-}
-
-/// A note speaks for the commits of the next moment too.
-fn wait_until_note_is_old(database: &Path) {
-    let age_ms = || UNIX_EPOCH.elapsed().unwrap().as_millis() as i64 - note_of(database).current_at_ms;
-    wait_for("an old note", TIMEOUT, || age_ms() > 10 * MAX_LAG_MS);
+    wait_for("the note", TIMEOUT, || receipt["checksum"] == format!("{:016x}", note_of(database).shipped_checksum));
 }
 
 #[test]
@@ -186,11 +178,13 @@ fn a_disk_that_has_moved_is_followed_but_a_snapshot_from_a_moment_before_is_not(
     let refusal = assert_refused(&mut cluster, &clone);
     assert!(refusal.contains("but this file is at txid"), "{refusal}");
     application::write(&clone, SEED, Some(3));
-    assert_refused(&mut cluster, &clone);
+    let refusal = assert_refused(&mut cluster, &clone);
+    assert!(refusal.contains("only known to have reached txid") && refusal.contains(" s behind"), "{refusal}");
 
     // Its application has closed it, so only the note shows that it has the last commit.
     let moved = mount(&database, &disk, "moved.db");
     ship(&mut cluster, &moved, 5);
+    wait_for_note(&cluster, &moved);
     cluster.take_agent().kill();
     application::write(&moved, SEED, Some(5));
     let salvaged = duplicate(&moved, cluster.path("salvaged.db"));
@@ -219,7 +213,7 @@ fn a_disk_that_moves_after_a_power_cut_is_followed_only_if_it_has_the_last_commi
     cluster.take_agent().kill();
     connection.execute_batch("INSERT INTO t VALUES ('not shipped')").unwrap();
     let synced = duplicate(&database, cluster.path("synced.db"));
-    // Either the WAL has reached the disk, or the note.
+    // The WAL may reach the disk without the note. And it counts for more, if the disk loses what was synced.
     for (file, note) in [(&synced, note_of(&lost_tail)), (&lost_tail, note_of(&synced))] {
         local::set_attribute(file, FILE_NOTE, &note.encode_to_vec()).unwrap();
     }
@@ -276,129 +270,11 @@ fn the_agent_renews_the_note_without_taking_that_for_a_change_of_the_file() {
     commit();
     commit();
     let renewed = note_of(&database);
-    assert!(renewed.current_at_ms > claimed.current_at_ms);
-    assert_eq!(FileNote { current_at_ms: claimed.current_at_ms, shipped: claimed.shipped, ..renewed }, claimed);
+    assert_eq!(renewed.shipped_txid, claimed.shipped_txid + 2);
+    let identity = |note| FileNote { shipped_txid: 0, shipped_checksum: 0, shipped_time_ms: 0, ..note };
+    assert_eq!(identity(renewed), identity(claimed));
     let log = cluster.log_of("agent").split_off(logged);
     assert!(!log.contains("comparing"), "{log}");
-}
-
-#[test]
-fn the_application_does_not_start_on_a_duplicate_that_the_agent_would_refuse() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = |name: &str| directory.path().join(name);
-    let configure = |file: &str| {
-        let yaml = format!(
-            "databases: [ {{ path: {file}, name: app }} ]\ndestinations: [ \"file://backups\" ]\ndata-dir: data\n"
-        );
-        fs::write(path("seawall.yml"), yaml).unwrap();
-        directory.path()
-    };
-    let start = |file: &str| seawall_in(configure(file), &["run", "--", "touch", &format!("{file}.started")]);
-    application::create(&path("app.db"));
-    stdout(&start("app.db"));
-    duplicate(&path("app.db"), path("stale.db"));
-    fs::copy(path("app.db"), path("plain.db")).unwrap();
-    application::write(&path("app.db"), SEED, Some(5));
-    stdout(&start("app.db"));
-    assert!(!start("plain.db").status.success() && !path("plain.db.started").exists());
-    for is_lost in [false, true] {
-        if is_lost {
-            fs::remove_dir_all(path("data")).unwrap();
-        }
-        let log = String::from_utf8(start("stale.db").stderr).unwrap();
-        assert!(log.contains("stale.db is out of date") && !path("stale.db.started").exists(), "{log}");
-    }
-
-    // After a crash, only the content shows that a duplicate is complete.
-    let salvaged = duplicate(&path("app.db"), path("salvaged.db"));
-    local::set_attribute(&salvaged, FILE_NOTE, &FileNote { stopped_at: 0, ..note_of(&salvaged) }.encode_to_vec())
-        .unwrap();
-    let migrating = Command::new(env!("CARGO_BIN_EXE_seawall"))
-        .args(["run", "--"])
-        .arg(std::env::current_exe().unwrap())
-        .args(application::arguments())
-        .envs(application::environment(&salvaged, SEED, Some(3)))
-        .current_dir(configure("salvaged.db"))
-        .output();
-    stdout(&migrating.unwrap());
-    stdout(&seawall_in(directory.path(), &["restore", "-o", "copy.db", "file://backups/app"]));
-    assert_eq!(application::read_commits(&path("copy.db")), 8);
-}
-
-#[test]
-fn the_application_starts_on_a_disk_that_has_moved_but_not_on_its_snapshot() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = |name: &str| directory.path().join(name);
-    let start = |file: &str| {
-        let yaml = format!(
-            "databases: [ {{ path: {file}, name: app }} ]\ndestinations: [ \"file://backups\" ]\ndata-dir: data\n"
-        );
-        fs::write(path("seawall.yml"), yaml).unwrap();
-        seawall_in(directory.path(), &["run", "--", "true"])
-    };
-    application::create(&path("app.db"));
-    for copy in ["snapshot.db", "disk.db"] {
-        stdout(&start("app.db"));
-        wait_until_note_is_old(&path("app.db"));
-        application::write(&path("app.db"), SEED, Some(5));
-        duplicate(&path("app.db"), path(copy));
-        application::write(&path("app.db"), SEED, Some(1));
-    }
-    mount(&path("app.db"), &path("snapshot.db"), "clone.db");
-    let log = String::from_utf8(start("clone.db").stderr).unwrap();
-    assert!(log.contains("clone.db is out of date"), "{log}");
-    mount(&path("app.db"), &path("disk.db"), "moved.db");
-    stdout(&start("moved.db"));
-}
-
-#[test]
-fn a_file_that_was_restored_before_the_last_commits_is_replaced_unless_it_has_its_own() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = |name: &str| directory.path().join(name);
-    let start = |file: &str| seawall_in(directory.path(), &["run", file, "file://backups/app", "--", "true"]);
-    application::create(&path("app.db"));
-    stdout(&start("app.db"));
-    for file in ["early.db", "changed.db"] {
-        stdout(&seawall_in(directory.path(), &["restore", "-o", file, "file://backups/app"]));
-    }
-    application::write(&path("app.db"), SEED, Some(5));
-    stdout(&start("app.db"));
-
-    application::write(&path("changed.db"), SEED, Some(1));
-    let log = String::from_utf8(start("changed.db").stderr).unwrap();
-    assert!(log.contains("changed.db is out of date"), "{log}");
-    stdout(&start("early.db"));
-    assert_eq!(application::read_commits(&path("early.db")), 5);
-}
-
-#[test]
-fn the_application_does_not_start_on_a_whole_disk_whose_clone_or_original_has_gone_on() {
-    let unshare = ["--user", "--map-root-user", "--uts"];
-    if !may_unshare(&unshare) {
-        return;
-    }
-    let directory = tempfile::tempdir().unwrap();
-    let [disk, clone, successor] = ["disk", "clone", "successor"].map(|name| directory.path().join(name));
-    let start = |host: &str, disk: &Path| {
-        let script = format!("hostname {host} && exec \"$0\" run app.db file://../backups/app -- true");
-        let mut command = Command::new("unshare");
-        command.args(unshare).args(["sh", "-c", &script, env!("CARGO_BIN_EXE_seawall")]);
-        command.current_dir(disk).output().unwrap()
-    };
-    fs::create_dir(&disk).unwrap();
-    application::create(&disk.join("app.db"));
-    stdout(&start("first", &disk));
-    duplicate(&disk, clone.clone());
-    application::write(&disk.join("app.db"), SEED, Some(5));
-    stdout(&start("second", &disk));
-    let log = String::from_utf8(start("third", &clone).stderr).unwrap();
-    assert!(log.contains("this is a copy of first:"), "{log}");
-
-    duplicate(&disk, successor.clone());
-    application::write(&successor.join("app.db"), SEED, Some(5));
-    stdout(&start("fourth", &successor));
-    let log = String::from_utf8(start("second", &disk).stderr).unwrap();
-    assert!(log.contains("it has moved to fourth:"), "{log}");
 }
 
 #[test]

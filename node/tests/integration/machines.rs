@@ -258,7 +258,9 @@ fn an_application_takes_its_databases_along_and_does_not_start_on_what_it_left_b
 
     machines.running[0].take().unwrap().kill();
     machines.start_with(0, &application);
-    wait_for("the first refuses", TIMEOUT, || machines.log_text(0).contains("app.db is out of date: `app` has moved"));
+    wait_for("the first refuses", TIMEOUT, || {
+        machines.log_text(0).contains("app.db is out of date: the newest state of")
+    });
     assert!(!machines.folder(0).join("started").exists());
 
     machines.running[0].take().unwrap().kill();

@@ -19,6 +19,7 @@ mod config_files;
 mod config_schema;
 mod consensus_cluster;
 mod copies;
+mod copies_at_start;
 mod database_removal;
 mod destination_contract;
 #[cfg(feature = "remote")]

@@ -120,11 +120,11 @@ fn the_application_does_not_start_on_an_old_disk_once_another_has_committed() {
     application::write(&machine("new/app.db"), SEED, Some(2));
     stdout(&start("new", &["true"]));
     let log = refusal(&machine("old"), start("old", &["touch", "started"]));
-    assert!(log.contains("is out of date here"), "{log}");
+    assert!(log.contains("is out of date here") && log.contains("behind, in another lineage"), "{log}");
     // The file itself says that it is of an earlier lineage.
     std::fs::remove_dir_all(machine("old/.app.db-seawall")).unwrap();
     let log = refusal(&machine("old"), start("old", &["touch", "started"]));
-    assert!(log.contains("app.db is out of date: `app` has moved to"), "{log}");
+    assert!(log.contains("app.db is out of date: the newest state of"), "{log}");
     std::fs::remove_dir_all(machine("old")).unwrap();
     stdout(&start("old", &["true"]));
     assert_eq!(application::read_commits(&machine("old/app.db")), 7);

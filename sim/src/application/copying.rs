@@ -36,12 +36,12 @@ impl Copying {
         let note = FileNote::from_attribute(Some(value));
         let stat = local::stat(copy)?.ok_or(io::ErrorKind::NotFound)?;
         let (inode, created_ns) = (stat.identity.inode, stat.created_ns);
-        let snapshot = FileNote { inode, created_ns, current_at_ms: note.current_at_ms - SNAPSHOT_AGE_MS, ..note };
+        let snapshot = FileNote { inode, created_ns, shipped_time_ms: note.shipped_time_ms - SNAPSHOT_AGE_MS, ..note };
         let note = match self {
             Self::Plain => return Ok(()),
             Self::Duplicate => note,
             Self::Snapshot => snapshot,
-            Self::OldSnapshot => FileNote { shipped: 0, ..snapshot },
+            Self::OldSnapshot => FileNote { shipped_txid: 0, ..snapshot },
             Self::LeftBehind => FileNote { place: 0, ..note },
         };
         local::set_attribute(copy, FILE_NOTE, &note.encode_to_vec())

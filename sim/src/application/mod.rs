@@ -14,6 +14,7 @@ pub mod source;
 pub mod sqlite;
 mod transactions;
 mod undisturbed;
+pub mod unsynced;
 mod workload;
 
 pub use program::{Application, ApplicationOptions, ApplicationRemains};

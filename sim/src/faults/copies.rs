@@ -10,6 +10,7 @@ use crate::application::copying::Copying;
 use crate::application::machine::MachineDeath;
 use crate::application::source::Source;
 use crate::application::sqlite::SourceError;
+use crate::application::unsynced::Unsynced;
 use crate::oracles::acknowledged_is_kept::Acknowledgement;
 use crate::stage::{Host, Stage};
 use crate::world;
@@ -60,8 +61,15 @@ async fn elsewhere(stage: &Stage, host: &Host) -> Result<(), SourceError> {
     let path = host.application.copy_elsewhere(source)?;
     // Not every file system has attributes.
     let _ = copying.note(source.path(), &path);
-    if at_work.is_some() && !has_gone_on(host, source).await {
-        return Ok(());
+    if at_work.is_some() {
+        let unsynced = Unsynced::from_now(source.path());
+        if !has_gone_on(host, source).await {
+            return Ok(());
+        }
+        // A power cut at this moment may leave the same content, with a later note.
+        if unsynced.is_some_and(Unsynced::is_still) {
+            let _ = copying.note(source.path(), &path);
+        }
     }
     strike(stage, "old-copy-elsewhere", || format!("`{name}`, alone: {alone}, {copying:?}"));
     if alone {

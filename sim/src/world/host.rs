@@ -59,6 +59,12 @@ impl World for SimWorld {
         Sleep::new(self.arc(), self.machine(), deadline.as_nanos()).boxed()
     }
 
+    /// A real sync would only take time: see [`SimWorld::was_synced`].
+    fn sync_wal(&self, path: &Path) -> io::Result<()> {
+        self.state().synced_wals.insert(path.to_owned());
+        Ok(())
+    }
+
     /// SQLite's files and their times are real, but a run must not depend on the real clock: wait until it has moved on.
     #[allow(clippy::disallowed_methods, reason = "real time passes here, not the simulated world's")]
     fn is_fresh(&self, changed: FileTime) -> bool {

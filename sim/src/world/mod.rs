@@ -139,6 +139,11 @@ impl SimWorld {
         self.state().note(kind, value, text);
     }
 
+    /// Whether an agent has synced the WAL at `path` since the last call.
+    pub fn was_synced(&self, path: &Path) -> bool {
+        self.state().synced_wals.remove(path)
+    }
+
     /// Records that a rare path was taken.
     pub fn reached(&self, path: &'static str) {
         let machine = self.machine();

@@ -1,6 +1,6 @@
 //! The state of a world.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
@@ -62,6 +62,8 @@ pub(crate) struct State {
     pub(super) trace: Trace,
     /// How often each machine has taken each rare path.
     pub(super) reached: BTreeMap<(&'static str, Machine), u64>,
+    /// The WALs that were synced since somebody last asked.
+    pub(super) synced_wals: BTreeSet<PathBuf>,
     pub(super) deaths: VecDeque<Death>,
     pub(super) violation: Option<Violation>,
     streams: Vec<Random>,
@@ -81,6 +83,7 @@ impl State {
             polls: 0,
             trace: Trace::new(trace),
             reached: BTreeMap::new(),
+            synced_wals: BTreeSet::new(),
             deaths: VecDeque::new(),
             violation: None,
             streams: Stream::ALL.iter().map(|stream| stream.of(seed)).collect(),

@@ -68,9 +68,12 @@ impl Capture {
         Ok(())
     }
 
-    /// Lets `change` set attributes of the database file. That alters its change time, which must not pass for a sign
-    /// that somebody has replaced it.
+    /// Lets `change` set attributes of the database file, unless another is at its path by now. That alters its change
+    /// time, which must not pass for a sign that somebody has written to it.
     pub(crate) fn change_attributes(&mut self, change: impl FnOnce()) {
+        if self.check_identity().is_err() {
+            return;
+        }
         let intact = self.stamp.filter(|stamp| self.database_stat().is_ok_and(|now| stamp.matches(&now)));
         change();
         if let (Some(stamp), Ok(stat)) = (intact, self.database_stat())

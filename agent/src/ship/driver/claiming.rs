@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use seawall_host::probe::sometimes;
-use seawall_host::{random, task, time};
+use seawall_host::{random, time};
 use seawall_proto::checksum::Checksum;
 use seawall_proto::position::Epoch;
 use seawall_proto::state::PageVector;
@@ -46,9 +46,10 @@ impl Driver {
                 }
                 Ok(Outcome::OtherCopy(other)) => {
                     // Only once: the head may keep changing.
-                    if request.reached.is_none() {
-                        let may_be_newer = checksum.is_some() && other.found.is_none();
-                        request.reached = self.reached(file, other.head.clone(), may_be_newer).await;
+                    if let Some(head) = other.head.clone().filter(|_| request.reached.is_none()) {
+                        let (root, may_be_newer) =
+                            (self.config.root.clone(), checksum.is_some() && other.found.is_none());
+                        request.reached = file.reached(root, &self.config.path, head, may_be_newer).await;
                         if request.reached.is_some() {
                             continue;
                         }
@@ -58,7 +59,10 @@ impl Driver {
                     }
                     sometimes("copy refused that does not continue the newest state");
                     self.note_superseded(file);
-                    self.set(DatabaseState::Refused, other_copy::describe(&self.config.name, &other));
+                    self.set(
+                        DatabaseState::Refused,
+                        other_copy::describe(&self.config.name, &other, file.last_state()),
+                    );
                     self.shared.end_turn();
                     time::sleep(random::jitter(self.refusals.next_wait())).await;
                     return Err(End::OtherCopy);
@@ -93,14 +97,6 @@ impl Driver {
             self.set(DatabaseState::Claiming, problem);
             time::sleep(random::jitter(CLAIM_PAUSE)).await;
         }
-    }
-
-    /// The checksum of `head`, if the file has reached that state; see [`LocalCopy::has_reached`].
-    async fn reached(&self, file: LocalCopy, head: Option<Head>, may_be_newer: bool) -> Option<u64> {
-        let (root, path, head) = (self.config.root.clone(), self.config.path.clone(), head?);
-        task::blocking(move || file.has_reached(root, &path, &head, may_be_newer).then_some(head.checksum))
-            .await
-            .ok()?
     }
 
     /// Remembers that the cluster follows another file than this one, unless it may be the wrong cluster.

@@ -13,19 +13,14 @@ use seawall_proto::position::PageNumber;
 use super::{End, SLOW_POLL, Session};
 use crate::capture::CaptureError;
 use crate::ship::end::end_of;
-use crate::ship::local_copy::renew_note;
 use crate::ship::source::{HoldOutcome, Source, Step};
 
 /// How often the whole database is compared with what was captured.
 pub(in crate::ship) const SCRUB_EVERY: Duration = Duration::from_secs(24 * 3600);
 /// How often the WAL is checked while commits wait in it.
 const HOLD_EVERY: Duration = Duration::from_millis(10);
-/// How often the note in the file of a busy database is renewed.
-const NOTE_EVERY: Duration = Duration::from_millis(10);
-/// Commits wait for that, so on a slow file system it only gets one part in this many of the time.
-const NOTE_SHARE: u32 = 10;
 
-/// A source that a session shares with the keeper of its WAL.
+/// A source that a session shares with the keepers of its WAL and its note.
 pub(super) type SharedSource = Arc<Mutex<Source>>;
 
 async fn with<T: Send + 'static>(
@@ -91,25 +86,6 @@ impl Session<'_> {
             return source.quick_step().map_err(end_of);
         }
         with(&self.source, Source::step).await?.map_err(end_of)
-    }
-
-    /// Notes in the file what was sent, now or soon.
-    pub(super) async fn keep_note_current(&mut self) -> Result<(), End> {
-        let Some((state, time_ms)) = self.unnoted else { return Ok(()) };
-        let now = Instant::now();
-        if now < self.next_note {
-            self.pace.within(self.next_note - now, now);
-            return Ok(());
-        }
-        let (path, shared) = (self.config.path.clone(), Arc::clone(self.shared));
-        let renewing = with(&self.source, move |source| {
-            let began = Instant::now();
-            source.change_attributes(|| renew_note(&path, &shared, state, time_ms));
-            began.elapsed()
-        });
-        let pause = (renewing.await? * NOTE_SHARE).clamp(NOTE_EVERY, SLOW_POLL);
-        (self.unnoted, self.next_note) = (None, now + pause);
-        Ok(())
     }
 
     /// The size of the database now, in bytes; `None` if it cannot be told at the moment.

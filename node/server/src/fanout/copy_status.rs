@@ -39,7 +39,7 @@ pub enum CopyStatus {
 #[derive(Clone, Copy, Debug)]
 pub struct FollowedCopy<'a> {
     /// Its number.
-    copy: u64,
+    pub(crate) copy: u64,
     /// The lineage in which it was followed last.
     pub(crate) lineage: Lineage,
     claim: &'a v1::ClaimRequest,

@@ -9,7 +9,7 @@ use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::Lineage;
 use seawall_proto::v1::claim_response::OtherCopy;
-use seawall_proto::v1::{ClaimRequest, FileId, Head, State};
+use seawall_proto::v1::{Head, State};
 
 use super::copy_status::shown_label;
 use crate::restore::{
@@ -47,35 +47,43 @@ async fn has_gone_on_at(named: &NamedDestination, database: &DatabaseName, state
     Some(is_later && newest.checksum_after.0 != state.checksum)
 }
 
-/// Tells the agent of a superseded copy what destinations have. `label` is that of the newer copy's agent, or empty.
-pub(crate) async fn refusal(
+/// What `destinations` say about the newest state, and about a superseded file with the number `copy` and this
+/// `checksum`. `label` is that of the newer copy's agent, or empty. This takes two seconds at most.
+pub async fn newer_copy(
     destinations: &[NamedDestination],
     database: &DatabaseName,
-    claim: &ClaimRequest,
+    (copy, checksum): (u64, Option<u64>),
     label: String,
 ) -> OtherCopy {
-    // Without a checksum, the agent asks again.
-    let (Some(FileId { copy, .. }), Some(checksum)) = (claim.file, claim.checksum) else { return OtherCopy::default() };
     let ask = |named| time::timeout(DETAILS_TIMEOUT, details_at(named, database, copy, checksum));
     let answers = join_all(destinations.iter().map(ask)).await.into_iter().filter_map(|answer| answer.ok().flatten());
-    let newest = answers.max_by_key(|other| other.head.as_ref().map(|head| (head.lineage, head.txid)));
-    let newest = newest.unwrap_or_default();
+    let rank = |other: &OtherCopy| other.head.as_ref().map(|head| (head.lineage, head.txid, head.commit_time_ms));
+    let newest = answers.max_by_key(rank).unwrap_or_default();
     if label.is_empty() { newest } else { OtherCopy { agent_label: label, ..newest } }
 }
 
-async fn details_at(named: &NamedDestination, database: &DatabaseName, copy: u64, checksum: u64) -> Option<OtherCopy> {
-    let source = readable(named, database)?;
+async fn details_at(
+    named: &NamedDestination,
+    database: &DatabaseName,
+    copy: u64,
+    checksum: Option<u64>,
+) -> Option<OtherCopy> {
+    let Some(source) = readable(named, database) else {
+        let segments = list_segments(&*named.destination, database).await.ok()?;
+        let (lineage, txid) = segments.iter().map(|(name, _)| (name.lineage.0, name.last.0)).max()?;
+        return Some(OtherCopy { head: Some(Head { lineage, txid, ..Head::default() }), ..OtherCopy::default() });
+    };
     let listing = source.list(SearchScope::Narrow).await.ok()?;
     let lineage = listing.newest(When::Newest)?;
     let head = Some(head_of(&source, last_object(&listing, lineage)?).await?);
-    let found = match last_with(&listing, lineage, checksum) {
+    let found = match checksum.and_then(|checksum| last_with(&listing, lineage, checksum)) {
         Some(object) => head_of(&source, object).await,
         None => None,
     };
     // With another number, the lineage has moved since it began.
     let origin = listing.origins.get(&lineage).filter(|origin| origin.copy == copy);
-    let agent_label = origin.map_or("another file", |origin| &origin.agent_label);
-    Some(OtherCopy { agent_label: shown_label(agent_label), head, found })
+    let agent_label = origin.map(|origin| shown_label(&origin.agent_label)).unwrap_or_default();
+    Some(OtherCopy { agent_label, head, found })
 }
 
 fn last_with(listing: &Listing, lineage: Lineage, checksum: u64) -> Option<&SourceObject> {

@@ -12,6 +12,7 @@ use seawall_proto::cluster_uuid;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::Lineage;
 
+use super::copy_status::shown_label;
 use super::destinations::Destinations;
 use super::fence::{fence_off, newest};
 use super::log::CommittedLog;
@@ -50,8 +51,9 @@ impl Successor {
         Some(fence_off(&destinations, database, (&self.log.cluster_uuid(), self.place), holder).await)
     }
 
-    /// Who has taken a database over from this cluster and written to it since, and at which URL; `None` if nobody has.
-    /// Destinations have until `deadline` to show their newest fence. If it is another cluster's, they get more time.
+    /// The label of the agent that has taken a database over from this cluster and written to it since, which may be
+    /// empty; `None` if none has. Destinations have until `deadline` to show their newest fence. If it is another
+    /// cluster's, they get more time.
     ///
     /// # Errors
     /// Why a destination could not tell, if no other says that somebody has.
@@ -87,7 +89,6 @@ impl Successor {
         let listing = listing.map_err(|error| error.to_string())?;
         let newest = listing.newest(When::Newest).and_then(|newest| last_object(&listing, newest));
         let is_other = newest.is_some_and(|it| it.name.lineage != lineage && it.name.checksum_after != checksum);
-        let holder = if fence.holder.is_empty() { "another machine" } else { &fence.holder };
-        Ok((is_other && listing.lineages().contains(&lineage)).then(|| format!("{holder} has taken it over at {url}")))
+        Ok((is_other && listing.lineages().contains(&lineage)).then(|| shown_label(&fence.holder)))
     }
 }

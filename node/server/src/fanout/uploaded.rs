@@ -5,7 +5,6 @@ use std::sync::Arc;
 use seawall_destination::NamedDestination;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::file_note::MAX_LAG_MS;
 use seawall_proto::position::{Lineage, Txid};
 use seawall_proto::v1::Move;
 
@@ -55,12 +54,13 @@ impl Uploaded {
     pub(super) fn is_ahead_of(&self, moved: Move, checksum: Option<Checksum>) -> bool {
         if checksum == Some(self.newest) {
             false
-        } else if moved.stopped_at > 0 {
+        } else if moved.is_duplicate && moved.stopped_at > 0 {
             Txid(moved.stopped_at) < self.last
         } else {
-            // It may have been salvaged from the same disaster, with commits that no destination has.
-            let lag_ms = self.commit_time_ms.map_or(0, |time| time.saturating_sub(moved.current_at_ms));
-            checksum.is_none_or(|checksum| self.all.contains(&checksum)) || lag_ms > MAX_LAG_MS
+            // It may have been salvaged from the same disaster, with commits that no destination has. Txids that were
+            // sent in vain are used again, so the time counts too.
+            let is_earlier = Txid(moved.shipped_txid) < self.last || Some(moved.shipped_time_ms) < self.commit_time_ms;
+            is_earlier || checksum.is_none_or(|checksum| self.all.contains(&checksum))
         }
     }
 }
@@ -79,16 +79,26 @@ mod tests {
     #[test]
     fn a_salvaged_file_is_taken_unless_something_shows_that_it_is_old() {
         let uploaded = uploaded(&[3, 7], Some(80_000)).merge(uploaded(&[5, 9], Some(100_000)));
-        let is_ahead = |stopped_at, current_at_ms, checksum: Option<u64>| {
-            let moved = Move { is_duplicate: true, stopped_at, current_at_ms };
+        let is_ahead = |stopped_at, shipped_time_ms, checksum: Option<u64>| {
+            let moved = Move { is_duplicate: true, stopped_at, shipped_txid: 9, shipped_time_ms };
             uploaded.is_ahead_of(moved, checksum.map(Checksum))
         };
         assert!(is_ahead(0, 100_000, None), "its content is needed");
         assert!(!is_ahead(0, 100_000, Some(10)));
         assert!(is_ahead(0, 100_000, Some(7)), "an earlier state");
-        assert!(is_ahead(0, 99_000, Some(10)), "a snapshot from a second before");
+        assert!(is_ahead(0, 99_999, Some(10)), "a snapshot from a moment before");
         assert!(!is_ahead(0, 0, Some(9)), "the newest state");
         assert!(is_ahead(8, 100_000, Some(10)), "the original went on after that stop");
         assert!(!is_ahead(9, 0, None));
+    }
+
+    #[test]
+    fn txids_are_enough_to_tell_a_snapshot_from_its_disk() {
+        let is_ahead = |stopped_at, shipped_txid| {
+            let moved = Move { is_duplicate: false, stopped_at, shipped_txid, shipped_time_ms: 0 };
+            uploaded(&[5, 9], None).is_ahead_of(moved, Some(Checksum(10)))
+        };
+        assert!(is_ahead(0, 8) && !is_ahead(0, 9));
+        assert!(is_ahead(9, 8), "the power failed right after a clean stop");
     }
 }

@@ -40,8 +40,8 @@ use seawall_replica::store::image::ImageStore;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::claim::{Holder, Situation};
-pub use self::copies::may_follow;
 use self::copies::{displaced_by, is_same_file, numbered};
+pub use self::copies::{is_same_place, may_follow, other_copy};
 pub(crate) use self::receipt::receipt;
 use self::receipt::{invalid, not_leader};
 pub use self::streams::Streams;
@@ -163,6 +163,7 @@ impl Shared {
         let view = self.replica.database(&database);
         let known = view.as_ref().and_then(|view| view.file);
         let displaced_copy = view.as_ref().map_or(0, |view| displaced_by(view, &request));
+        let file = numbered(view.as_ref(), &request);
         let is_same_file = is_same_file(known, request.file);
         if let Some(other) = successor.filter(|_| view.as_ref().is_none_or(|view| view.head.txid == 0)) {
             return Ok(Outcome::OtherCopy(other));
@@ -173,11 +174,10 @@ impl Shared {
                 admitted.map_err(|error| Status::resource_exhausted(error.to_string()))?;
             }
             Some(view) if !may_follow(&self.replica, &database, &view, &request, is_shipping) => {
-                return Ok(Outcome::OtherCopy(self.other_copy(&database, view, request.checksum).await?));
+                return Ok(Outcome::OtherCopy(other_copy(&self.replica, &database, view, request.checksum).await));
             }
             Some(_) => {}
         }
-        let file = request.file.map(|file| numbered(known, file));
         let label = shown_label(&request.agent_label);
         let claim = v1::ClaimCommand {
             database: request.database,

@@ -10,11 +10,10 @@ use seawall_proto::v1;
 use seawall_proto::v1::claim_response::OtherCopy;
 use seawall_replica::consensus::Replica;
 use seawall_replica::state::DatabaseView;
-use tonic::Status;
 
 use super::Shared;
 use super::last_change::last_change;
-use crate::fanout::{CopyStatus, FollowedCopy, refusal, shown_label};
+use crate::fanout::{CopyStatus, FollowedCopy, newer_copy, shown_label};
 
 /// Records to read at a time in search of a state.
 const RECORDS_AT_A_TIME: usize = 1000;
@@ -55,13 +54,13 @@ fn is_acceptable(view: &DatabaseView, last_change: Txid, claim: &v1::ClaimReques
 fn is_followed(view: &DatabaseView, last_change: Txid, claim: &v1::ClaimRequest, is_shipping: bool) -> bool {
     // Early agents did not say which file they ship.
     let (Some(known), Some(claimed)) = (view.file, claim.file) else { return true };
-    let is_place = view.agent_label == claim.agent_label && !mutant("host-known-by-its-file-alone");
+    let is_place = is_same_place(view, claim) && !mutant("host-known-by-its-file-alone");
     if known.copy == 0 || claimed.copy == 0 {
         // Some file systems cannot store the number in the file. Then the location decides.
         return is_place || is_same_file(view.file, claim.file);
     }
     // A machine may be reset to a state before its file was replaced. Another machine may have the same name.
-    if is_place && known.machine != 0 && known.machine == claimed.machine || lacks_new_number(known, claimed) {
+    if is_place && (known.machine != 0 && known.machine == claimed.machine || lacks_new_number(known, claimed)) {
         return true;
     }
     // Duplicates and snapshots have the number too. They do not replace an original that is still in use.
@@ -79,7 +78,7 @@ fn is_followed(view: &DatabaseView, last_change: Txid, claim: &v1::ClaimRequest,
     };
     // The txids and times of another lineage say nothing.
     let is_outdated = move_of(view, claim).is_some_and(|moved| is_of_earlier || is_stale(moved));
-    known.copy == claimed.copy && !has_rival && !is_outdated
+    has_number(known, claimed) && !has_rival && !is_outdated
 }
 
 /// How the claimed file has moved from where the known one is: mostly, as its note says.
@@ -96,9 +95,14 @@ fn move_of(view: &DatabaseView, claim: &v1::ClaimRequest) -> Option<v1::Move> {
         return None;
     }
     // The original or a snapshot of it may have moved instead, or the note may be too old to name a place.
-    let is_left_behind = view.agent_label != shown_label(&claim.agent_label) && FollowedCopy::of(claim).is_some();
+    let is_left_behind = !is_same_place(view, claim) && FollowedCopy::of(claim).is_some();
     let is_duplicate = known.inode != claimed.inode;
     claim.moved.or(is_left_behind.then(|| v1::Move { is_duplicate, ..v1::Move::default() }))
+}
+
+/// Whether the claimed file has the host name and the path of the known one.
+pub fn is_same_place(view: &DatabaseView, claim: &v1::ClaimRequest) -> bool {
+    view.agent_label == shown_label(&claim.agent_label)
 }
 
 /// Whether the claimed file is another one than the known, or on another machine.
@@ -111,16 +115,25 @@ fn lacks_new_number(known: v1::FileId, claimed: v1::FileId) -> bool {
     claimed.copy != 0 && claimed.copy == known.former_copy && !is_elsewhere(known, claimed)
 }
 
+/// Whether the claimed file has the number of the known one, or should have.
+fn has_number(known: v1::FileId, claimed: v1::FileId) -> bool {
+    known.copy == claimed.copy || lacks_new_number(known, claimed)
+}
+
 /// The claimed file, with the number that identifies it from now on, wherever it turns up. It gets a new one if it has
-/// none, or has been moved: the move may have left a file with the old number behind.
-pub(super) fn numbered(known: Option<v1::FileId>, claimed: v1::FileId) -> v1::FileId {
-    let (copy, former_copy) = match known {
+/// none, or has been moved: the move may have left a file with the old number behind, even on a disk that looks the same.
+pub(super) fn numbered(view: Option<&DatabaseView>, claim: &v1::ClaimRequest) -> Option<v1::FileId> {
+    let claimed = claim.file?;
+    let has_new_place = view.is_some_and(|view| !is_same_place(view, claim) && move_of(view, claim).is_some());
+    let (copy, former_copy) = match view.and_then(|view| view.file) {
         _ if claimed.copy == 0 => (random::u64(), 0),
+        Some(known) if has_number(known, claimed) && (has_new_place || is_elsewhere(known, claimed)) => {
+            (random::u64(), claimed.copy)
+        }
         Some(known) if lacks_new_number(known, claimed) => (known.copy, known.former_copy),
-        Some(known) if known.copy == claimed.copy && is_elsewhere(known, claimed) => (random::u64(), claimed.copy),
         _ => (claimed.copy, 0),
     };
-    v1::FileId { copy, former_copy, ..claimed }
+    Some(v1::FileId { copy, former_copy, ..claimed })
 }
 
 /// The copy that may come back if `claim` is granted; 0 if there is none. An old copy that still has the newest state is
@@ -188,7 +201,11 @@ impl Shared {
         if let Some(copy) = FollowedCopy::of(claim).filter(|_| !mutant("handovers-ignored")) {
             let destinations = self.fanout.destinations().list();
             match copy.status(&destinations, database).await {
-                CopyStatus::Superseded(label) => return Some(refusal(&destinations, database, claim, label).await),
+                // The agent asks again, with a checksum.
+                CopyStatus::Superseded(_) if claim.checksum.is_none() => return Some(OtherCopy::default()),
+                CopyStatus::Superseded(label) => {
+                    return Some(newer_copy(&destinations, database, (copy.copy, claim.checksum), label).await);
+                }
                 // After a loss, this concerns all databases.
                 CopyStatus::Unknown if self.unanswered.lock().fail(false, Instant::now()) => tracing::warn!(
                     %database,
@@ -200,19 +217,19 @@ impl Shared {
         }
         claim.is_superseded.then(OtherCopy::default)
     }
+}
 
-    /// The answer to an agent whose copy the cluster does not follow.
-    pub(super) async fn other_copy(
-        &self,
-        database: &DatabaseName,
-        view: DatabaseView,
-        checksum: Option<u64>,
-    ) -> Result<OtherCopy, Status> {
-        let (replica, database, lineage) = (self.replica.clone(), database.clone(), Lineage(view.head.lineage));
-        let found = task::blocking(move || checksum.and_then(|it| find(&replica, &database, lineage, it))).await;
-        let found = found.map_err(|error| Status::unavailable(error.to_string()))?;
-        Ok(OtherCopy { agent_label: view.agent_label, head: Some(view.head), found })
-    }
+/// What the cluster of `replica` says about the newest state of `database`, and about a file with this `checksum` that
+/// it does not follow.
+pub async fn other_copy(
+    replica: &Replica,
+    database: &DatabaseName,
+    view: DatabaseView,
+    checksum: Option<u64>,
+) -> OtherCopy {
+    let (replica, database, lineage) = (replica.clone(), database.clone(), Lineage(view.head.lineage));
+    let found = task::blocking(move || checksum.and_then(|it| find(&replica, &database, lineage, it))).await;
+    OtherCopy { agent_label: view.agent_label, head: Some(view.head), found: found.ok().flatten() }
 }
 
 #[cfg(test)]
@@ -290,7 +307,7 @@ mod tests {
     fn a_file_that_has_moved_must_not_be_older_than_the_last_change() {
         let moved = |is_duplicate, stopped_at, reached| v1::ClaimRequest {
             noted: Some(v1::State { lineage: 5, ..v1::State::default() }),
-            moved: Some(v1::Move { is_duplicate, stopped_at, current_at_ms: 0 }),
+            moved: Some(v1::Move { is_duplicate, stopped_at, ..v1::Move::default() }),
             reached: Some(reached),
             ..claim("two:/app.db", file(1, 7))
         };
@@ -319,12 +336,26 @@ mod tests {
     fn a_moved_file_is_known_even_if_its_new_number_does_not_reach_it() {
         seawall_host::real::install();
         let (left_behind, moved) = (file(1, 7), file(4, 7));
-        let known = numbered(left_behind, moved.unwrap());
-        assert_ne!(known.copy, 7);
-        assert_eq!(numbered(Some(known), moved.unwrap()), known);
-        let view = DatabaseView { file: Some(known), ..view(7) };
+        let known = numbered(Some(&view(7)), &claim("one:/app.db", moved));
+        assert_ne!(known.unwrap().copy, 7);
+        let view = DatabaseView { file: known, ..view(7) };
+        assert_eq!(numbered(Some(&view), &claim("one:/app.db", moved)), known);
         assert!(may_follow(&view, &claim("three:/app.db", moved), false));
         assert!(!may_follow(&view, &claim("three:/app.db", left_behind), false));
+    }
+
+    #[test]
+    fn a_clone_with_the_same_machine_id_gets_its_own_number() {
+        seawall_host::real::install();
+        let noted = Some(v1::State { lineage: 5, ..v1::State::default() });
+        let original = v1::ClaimRequest { noted, ..claim("one:/app.db", file(1, 7)) };
+        assert_eq!(numbered(Some(&view(7)), &original), file(1, 7));
+        let clone = v1::ClaimRequest { noted, moved: Some(v1::Move::default()), ..claim("two:/app.db", file(1, 7)) };
+        let known = numbered(Some(&view(7)), &clone);
+        assert_ne!(known.unwrap().copy, 7);
+        let view = DatabaseView { file: known, agent_label: clone.agent_label.clone(), ..view(7) };
+        assert!(may_follow(&view, &clone, false), "the new number has not reached it");
+        assert!(!may_follow(&view, &original, false));
     }
 
     #[test]
