@@ -14,12 +14,8 @@ impl FileNote {
     pub fn moved_to(&self, actual: &Self) -> Option<Move> {
         // A new file often gets the inode of a deleted one. But not every kernel reports when a file was created.
         let is_recreated = self.created_ns != actual.created_ns && self.created_ns != 0 && actual.created_ns != 0;
-        (self.place != 0 && self.place != actual.place).then_some(Move {
-            is_duplicate: self.inode != actual.inode || is_recreated,
-            stopped_at: self.stopped_at,
-            shipped_txid: self.shipped_txid,
-            shipped_time_ms: self.shipped_time_ms,
-        })
+        (self.place != 0 && self.place != actual.place)
+            .then_some(Move { is_duplicate: self.inode != actual.inode || is_recreated, stopped_at: self.stopped_at })
     }
 
     /// The last state that the file is known to have had: one that was restored to it, or shipped from it. Its commit

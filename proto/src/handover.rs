@@ -33,10 +33,10 @@ impl Handover {
         format!("@{lineage}/handovers/")
     }
 
-    /// The last of a lineage's `handovers`, if `copy` was given up in one of them, and has not been followed again.
-    pub fn superseding(handovers: &[Self], copy: u64) -> Option<Self> {
-        let last = handovers.iter().max().filter(|last| last.to != copy)?;
-        (copy != 0 && handovers.iter().any(|handover| handover.from == copy)).then_some(*last)
+    /// Whether `copy` was given up in one of a lineage's `handovers`, and has not been followed again.
+    pub fn is_given_up(handovers: &[Self], copy: u64) -> bool {
+        let is_last = handovers.iter().max().is_some_and(|last| last.to == copy);
+        copy != 0 && !is_last && handovers.iter().any(|handover| handover.from == copy)
     }
 }
 
@@ -82,11 +82,9 @@ mod tests {
     #[test]
     fn a_copy_is_out_of_date_until_it_is_followed_again() {
         let (away, on, back) = (handover(2, 10, 11), handover(5, 11, 12), handover(9, 12, 10));
-        assert_eq!(Handover::superseding(&[on, away], 10), Some(on));
-        assert_eq!(Handover::superseding(&[on, away], 11), Some(on));
-        assert_eq!(Handover::superseding(&[on, away], 12), None);
-        assert_eq!(Handover::superseding(&[back, on, away], 10), None);
-        assert_eq!(Handover::superseding(&[on, away], 13), None, "it may have taken over just before the loss");
-        assert_eq!(Handover::superseding(&[handover(2, 0, 11)], 0), None, "a file without a number");
+        assert_eq!([10, 11, 12].map(|copy| Handover::is_given_up(&[on, away], copy)), [true, true, false]);
+        assert!(!Handover::is_given_up(&[back, on, away], 10));
+        assert!(!Handover::is_given_up(&[on, away], 13), "it may have taken over just before the loss");
+        assert!(!Handover::is_given_up(&[handover(2, 0, 11)], 0), "a file without a number");
     }
 }

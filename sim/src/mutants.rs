@@ -210,6 +210,11 @@ pub const MUTANTS: &[Mutant] = &[
         "An old copy from another host does not become the newest state",
     ),
     mutant(
+        "idle-clone-followed-after-loss",
+        "After the loss of a cluster, the next one follows an old clone that was once started without a commit.",
+        "An old copy from another host does not become the newest state",
+    ),
+    mutant(
         "stale-copy-followed-after-loss",
         "After the loss of a cluster, the next one follows a snapshot that is older than what the destinations have.",
         "An old copy from another host does not become the newest state",

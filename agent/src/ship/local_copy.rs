@@ -41,17 +41,13 @@ impl LocalCopy {
 
     /// The part of a claim that describes the file.
     pub fn claim(self) -> ClaimRequest {
-        ClaimRequest { file: self.file, noted: self.note.state, moved: self.moved, ..ClaimRequest::default() }
+        let Self { file, note, moved } = self;
+        ClaimRequest { file, noted: note.state, moved, last_state: note.last_state(), ..ClaimRequest::default() }
     }
 
     /// The state that was restored to it as the newest, unless that restore has taken over from the previous writer.
     pub fn restored_as_newest(self) -> Option<State> {
         self.note.state.filter(|noted| noted.txid > 0 && noted.txid == self.note.stopped_at && !noted.fenced)
-    }
-
-    /// See [`FileNote::last_state`].
-    pub fn last_state(self) -> Option<Head> {
-        self.note.last_state()
     }
 
     /// The checksum of `head`, if this file, at `path`, shows that it has that state or has gone on from it. No symbolic
@@ -78,7 +74,7 @@ impl LocalCopy {
                 && last.txid > head.txid
                 && last.commit_time_ms >= head.commit_time_ms
         };
-        self.last_state().is_some_and(|last| last.checksum == head.checksum || is_later(&last))
+        self.note.last_state().is_some_and(|last| last.checksum == head.checksum || is_later(&last))
     }
 
     /// Reads all of the database at `path`; `None` if it cannot be read now. This blocks.

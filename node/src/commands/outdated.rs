@@ -100,7 +100,7 @@ impl<F: AsyncFn() -> bool> Judge<'_, F> {
                     Some(view) => other_copy(replica, name, view, claim.checksum).await,
                     None => newer_copy(&destinations, name, file, label).await,
                 };
-                Verdict::Outdated(compare_copies(name, &other, copy.last_state()))
+                Verdict::Outdated(compare_copies(name, &other, "this file", claim.last_state.as_ref()))
             }
             CopyStatus::Current | CopyStatus::Unknown => Verdict::KnownByContent,
         }

@@ -72,8 +72,8 @@ async fn outrun_by_twin<'a>(node: &Node, names: &'a [DatabaseName]) -> Option<(&
         }
         let noted = Some(State { lineage, ..State::default() });
         let claim = ClaimRequest { file: view.file, noted, agent_label: view.agent_label, ..ClaimRequest::default() };
-        match FollowedCopy::of(&claim)?.status(destinations, name).await {
-            CopyStatus::Superseded(label) if !label.is_empty() && !label.starts_with(here) => Some((name, label)),
+        match FollowedCopy::of(&claim)?.with_origin(&view.origin).status(destinations, name).await {
+            CopyStatus::Superseded(label) if !label.starts_with(here) => Some((name, label)),
             _ => None,
         }
     });
@@ -83,7 +83,8 @@ async fn outrun_by_twin<'a>(node: &Node, names: &'a [DatabaseName]) -> Option<(&
 /// `by` is the label of the agent that has continued the database, or empty.
 async fn out_of_date(config: &RunConfig, node: &Node, name: &DatabaseName, by: String) -> CommandError {
     let own = node.replica().database(name).map(|view| view.head);
-    let cause = compare_copies(name, &newer_copy(&node.destinations().list(), name, (0, None), by).await, own);
+    let other = newer_copy(&node.destinations().list(), name, (0, None), by).await;
+    let cause = compare_copies(name, &other, "this machine", own.as_ref());
     CommandError::failure(format!(
         "the application was not started, because `{name}` is out of date here: {cause}. To continue with the newest \
          state, move {directory} and all databases aside: the others may be out of date too. To keep these copies \

@@ -287,3 +287,18 @@ fn an_old_copy_that_still_has_the_newest_state_does_not_keep_the_right_one_out()
         cluster.take_agent().terminate(TIMEOUT);
     }
 }
+
+#[test]
+fn a_clone_that_was_tried_without_a_commit_is_refused_even_if_every_node_is_lost() {
+    let (mut cluster, original) = stopped();
+    let clone = duplicate(&original, cluster.path("clone.db"));
+    for (database, commits) in [(&clone, 0), (&original, 0), (&original, 5)] {
+        ship(&mut cluster, database, commits);
+        cluster.take_agent().terminate(TIMEOUT);
+    }
+    cluster.lose_nodes();
+    cluster.start_nodes();
+    let refusal = assert_refused(&mut cluster, &clone);
+    assert!(refusal.contains("/app.db, but this file is at txid"), "{refusal}");
+    ship(&mut cluster, &original, 5);
+}

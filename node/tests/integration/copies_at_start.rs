@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use prost::Message;
 use seawall_host::local;
@@ -23,7 +23,7 @@ fn configure<'a>(directory: &'a Path, file: &str) -> &'a Path {
 
 /// Whether a line of `log` with this `text` names both states, and the two ways to go on.
 fn says_how_far_behind(log: &str, text: &str) -> bool {
-    let parts = [text, "the newest state of `app` is txid", "but this file is", " behind", "aside", "--new-lineage"];
+    let parts = [text, "the newest state of `app` is txid", "but this ", " behind", "aside", "--new-lineage"];
     log.lines().any(|line| parts.iter().all(|part| line.contains(part)))
 }
 
@@ -103,28 +103,36 @@ fn a_file_that_was_restored_before_the_last_commits_is_replaced_unless_it_has_it
     assert_eq!(application::read_commits(&path("early.db")), 5);
 }
 
+/// The options of `unshare` that allow a host name.
+const OWN_NAME: [&str; 3] = ["--user", "--map-root-user", "--uts"];
+
+/// Runs an application that commits nothing, on a machine with this name and this directory as its disk.
+fn start(host: &str, disk: &Path) -> Output {
+    let script = format!("hostname {host} && exec \"$0\" run app.db file://../backups/app -- true");
+    let mut command = Command::new("unshare");
+    command.args(OWN_NAME).args(["sh", "-c", &script, env!("CARGO_BIN_EXE_seawall")]);
+    command.current_dir(disk).output().unwrap()
+}
+
 #[test]
 fn the_application_does_not_start_on_a_whole_disk_whose_clone_or_original_has_gone_on() {
-    let unshare = ["--user", "--map-root-user", "--uts"];
-    if !may_unshare(&unshare) {
+    if !may_unshare(&OWN_NAME) {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let [disk, clone, successor] = ["disk", "clone", "successor"].map(|name| directory.path().join(name));
-    let start = |host: &str, disk: &Path| {
-        let script = format!("hostname {host} && exec \"$0\" run app.db file://../backups/app -- true");
-        let mut command = Command::new("unshare");
-        command.args(unshare).args(["sh", "-c", &script, env!("CARGO_BIN_EXE_seawall")]);
-        command.current_dir(disk).output().unwrap()
-    };
+    let [disk, clone, tried, successor] =
+        ["disk", "clone", "tried", "successor"].map(|name| directory.path().join(name));
     fs::create_dir(&disk).unwrap();
     application::create(&disk.join("app.db"));
     stdout(&start("first", &disk));
     duplicate(&disk, clone.clone());
+    stdout(&start("trial", &duplicate(&disk, tried.clone())));
     application::write(&disk.join("app.db"), SEED, Some(5));
     stdout(&start("second", &disk));
     let log = String::from_utf8(start("third", &clone).stderr).unwrap();
     assert!(says_how_far_behind(&log, "shipped from first:"), "{log}");
+    let log = String::from_utf8(start("trial", &tried).stderr).unwrap();
+    assert!(says_how_far_behind(&log, "is out of date here"), "{log}");
 
     // A true clone has the same inodes, so the two take turns in one file.
     duplicate(&disk, successor.clone());

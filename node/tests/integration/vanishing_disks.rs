@@ -120,7 +120,7 @@ fn the_application_does_not_start_on_an_old_disk_once_another_has_committed() {
     application::write(&machine("new/app.db"), SEED, Some(2));
     stdout(&start("new", &["true"]));
     let log = refusal(&machine("old"), start("old", &["touch", "started"]));
-    assert!(log.contains("is out of date here") && log.contains("behind, in another lineage"), "{log}");
+    assert!(log.contains("is out of date here") && log.contains(" s behind"), "{log}");
     // The file itself says that it is of an earlier lineage.
     std::fs::remove_dir_all(machine("old/.app.db-seawall")).unwrap();
     let log = refusal(&machine("old"), start("old", &["touch", "started"]));

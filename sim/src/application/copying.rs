@@ -22,6 +22,8 @@ pub enum Copying {
     Snapshot,
     /// It is on a disk that was made from last night's snapshot.
     OldSnapshot,
+    /// It is such a disk, and a cluster has followed it at its new place, without a commit.
+    IdleClone,
     /// It is the original, still on its host, and the application goes on with a copy.
     LeftBehind,
 }
@@ -42,6 +44,7 @@ impl Copying {
             Self::Duplicate => note,
             Self::Snapshot => snapshot,
             Self::OldSnapshot => FileNote { shipped_txid: 0, ..snapshot },
+            Self::IdleClone => FileNote { copy: !note.copy, place: 0, shipped_txid: 0, ..snapshot },
             Self::LeftBehind => FileNote { place: 0, ..note },
         };
         local::set_attribute(copy, FILE_NOTE, &note.encode_to_vec())

@@ -305,7 +305,10 @@ impl Application {
         let copied = Remains::take(source.path(), MachineDeath::Reset, true, &mut self.random.lock())?;
         let copy = files::sidecar(source.path(), ".elsewhere");
         copied.put_at(&copy)?;
-        sqlite::open(&copy)?.execute_batch("CREATE TABLE IF NOT EXISTS elsewhere(a)")?;
+        let connection = sqlite::open(&copy)?;
+        // Without its WAL, a copy shows less of where it comes from.
+        sqlite::checkpoint_on_close(&connection, self.random.lock().chance(0.7))?;
+        connection.execute_batch("CREATE TABLE IF NOT EXISTS elsewhere(a)")?;
         Ok(copy)
     }
 

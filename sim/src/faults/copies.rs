@@ -11,7 +11,6 @@ use crate::application::machine::MachineDeath;
 use crate::application::source::Source;
 use crate::application::sqlite::SourceError;
 use crate::application::unsynced::Unsynced;
-use crate::oracles::acknowledged_is_kept::Acknowledgement;
 use crate::stage::{Host, Stage};
 use crate::world;
 
@@ -54,7 +53,7 @@ async fn elsewhere(stage: &Stage, host: &Host) -> Result<(), SourceError> {
         return Ok(());
     }
     let ways = [Copying::Plain, Copying::Duplicate, Copying::Snapshot, Copying::Snapshot];
-    let (alone, copying) = draw(|random| (random.chance(0.5), ways[random.index(ways.len())]));
+    let (mut alone, copying) = draw(|random| (random.chance(0.5), ways[random.index(ways.len())]));
     // A snapshot is as good as its disk until the original goes on, and again if a fault takes the original back.
     let at_work = if copying == Copying::Snapshot { Some(host.at_work.lock().await) } else { None };
     stage.foreign_host.kill_agent();
@@ -69,6 +68,7 @@ async fn elsewhere(stage: &Stage, host: &Host) -> Result<(), SourceError> {
         // A power cut at this moment may leave the same content, with a later note.
         if unsynced.is_some_and(Unsynced::is_still) {
             let _ = copying.note(source.path(), &path);
+            alone = true;
         }
     }
     strike(stage, "old-copy-elsewhere", || format!("`{name}`, alone: {alone}, {copying:?}"));
@@ -94,14 +94,11 @@ async fn elsewhere(stage: &Stage, host: &Host) -> Result<(), SourceError> {
 
 /// Waits a while for the acknowledgement of a state that `source` has not had so far, and says whether there was one.
 async fn has_gone_on(host: &Host, source: &Source) -> bool {
-    let (states, seen) = (source.with_history(|history| history.states().len()), host.acknowledgements.count());
-    let is_new = |acknowledged: &Acknowledgement| {
-        let first = source.with_history(|history| history.find(acknowledged.position.checksum).first().copied());
-        acknowledged.database == *source.name() && first >= Some(states)
-    };
-    for _ in 0..20 {
-        wait(100..400).await;
-        if host.acknowledgements.since(seen).iter().any(is_new) {
+    let states = source.with_history(|history| history.states().len());
+    let is_new = |checksum| source.with_history(|history| history.find(checksum).first().copied()) >= Some(states);
+    for _ in 0..50 {
+        wait(50..150).await;
+        if host.handle(source.name()).is_some_and(|database| is_new(database.status().head.checksum)) {
             return true;
         }
     }

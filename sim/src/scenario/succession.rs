@@ -106,7 +106,8 @@ fn leave_a_copy_behind(stage: &Stage, keeps_number: bool) -> Option<(&Host, Data
 /// Sometimes gives another host an old snapshot of a database that stays where it is.
 fn snapshot(stage: &Stage) -> Option<DatabaseConfig> {
     let (host, source) = any_source(stage)?;
-    copy_of(stage, host, source, Copying::OldSnapshot)
+    let was_tried = world::current().draw(Stream::Faults, |random| random.chance(0.5));
+    copy_of(stage, host, source, if was_tried { Copying::IdleClone } else { Copying::OldSnapshot })
 }
 
 /// Sometimes a database with a note, if a destination will tell the truth about it.

@@ -61,7 +61,7 @@ impl Driver {
                     self.note_superseded(file);
                     self.set(
                         DatabaseState::Refused,
-                        other_copy::describe(&self.config.name, &other, file.last_state()),
+                        other_copy::describe(&self.config.name, &other, request.last_state.as_ref()),
                     );
                     self.shared.end_turn();
                     time::sleep(random::jitter(self.refusals.next_wait())).await;

@@ -1,13 +1,11 @@
 //! Asks destinations whether a copy of a database is out of date, if no cluster can say so.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
 use seawall_destination::{Destination, NamedDestination};
 use seawall_host::probe::mutant;
 use seawall_host::time::{self, Instant};
-use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::handover::Handover;
 use seawall_proto::position::Lineage;
@@ -16,10 +14,12 @@ use seawall_replica::state::{MAX_LABEL_BYTES, shorten};
 
 use super::newer_state::readable;
 use super::uploaded::Uploaded;
-use crate::restore::{RestoreSource, SearchScope, When, competing_lineages};
+use crate::restore::{DestinationSource, Listing, RestoreSource, SearchScope, When, competing_lineages};
 
 /// How long the destinations have. One that is away must not keep commits from the cluster.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How much longer those that have answered may take to show their newest state.
+const STATE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long it may take to read who has a copy.
 const LABEL_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -31,7 +31,7 @@ pub enum CopyStatus {
     Superseded(String),
     /// Nothing is known against it.
     Current,
-    /// None of them answers.
+    /// They do not answer in time.
     Unknown,
 }
 
@@ -43,6 +43,23 @@ pub struct FollowedCopy<'a> {
     /// The lineage in which it was followed last.
     pub(crate) lineage: Lineage,
     claim: &'a v1::ClaimRequest,
+    /// That of its lineage, if it is known without a destination.
+    origin: Option<&'a v1::Origin>,
+}
+
+/// What one destination has of the lineage of a copy.
+struct Answer<'a> {
+    named: &'a NamedDestination,
+    handovers: Vec<Handover>,
+    descent: Descent,
+}
+
+/// What origins say about the lineage of a copy. Those at an encrypted destination cannot be read.
+#[derive(Default)]
+struct Descent {
+    origin: Option<v1::Origin>,
+    /// The label of the agent that has continued it in a later lineage, with another copy.
+    continued_by: Option<String>,
 }
 
 impl<'a> FollowedCopy<'a> {
@@ -51,48 +68,71 @@ impl<'a> FollowedCopy<'a> {
     pub fn of(claim: &'a v1::ClaimRequest) -> Option<Self> {
         let copy = claim.file?.copy;
         let state = claim.noted.filter(|state| state.txid == 0 && copy != 0)?;
-        Some(Self { copy, lineage: Lineage(state.lineage), claim })
+        Some(Self { copy, lineage: Lineage(state.lineage), claim, origin: None })
     }
 
-    /// Asks `destinations` about it. This takes six seconds at most.
+    /// The same, if its lineage is known to have this `origin`.
+    #[must_use]
+    pub const fn with_origin(self, origin: &'a v1::Origin) -> Self {
+        Self { origin: Some(origin), ..self }
+    }
+
+    /// Asks `destinations` about it. This takes eight seconds at most.
     pub async fn status(self, destinations: &[NamedDestination], database: &DatabaseName) -> CopyStatus {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
-        let ask = async |named: &NamedDestination| {
-            let destination = &named.destination;
-            let handovers = time::timeout_at(deadline, self.handovers(&**destination, database));
-            let continued = time::timeout_at(deadline, self.continued_by(named, database));
-            let (handovers, continued) = join(handovers, continued).await;
-            Some((Arc::clone(destination), handovers.ok()??, continued.ok().flatten()))
-        };
         // Wait for all: one that was behind may lack the handover back to this copy.
-        let (answers, is_behind) =
-            join(join_all(destinations.iter().map(ask)), self.is_behind(destinations, database, deadline)).await;
-        let answers: Vec<_> = answers.into_iter().flatten().collect();
+        let answers = join_all(destinations.iter().map(|named| self.ask(named, database, deadline))).await;
+        let answers: Vec<Answer<'_>> = answers.into_iter().flatten().collect();
         if answers.is_empty() && !destinations.is_empty() {
             return CopyStatus::Unknown;
         }
-        if let Some(label) = answers.iter().find_map(|(.., continued)| continued.as_deref()) {
+        if let Some(label) = answers.iter().find_map(|answer| answer.descent.continued_by.as_deref()) {
             return superseded(label);
         }
-        let all: Vec<Handover> = answers.iter().flat_map(|(_, handovers, _)| handovers).copied().collect();
-        let Some(last) = Handover::superseding(&all, self.copy) else {
-            return if is_behind { superseded("") } else { CopyStatus::Current };
-        };
-        let mut label = None;
-        if let Some((destination, ..)) = answers.iter().find(|(_, handovers, _)| handovers.contains(&last)) {
-            let name = format!("{database}/{last}");
-            label = time::timeout(LABEL_TIMEOUT, destination.read(&name, 0, MAX_LABEL_BYTES as u64)).await.ok();
+        let handovers: Vec<Handover> = answers.iter().flat_map(|answer| &answer.handovers).copied().collect();
+        let origin = self.origin.or_else(|| answers.iter().find_map(|answer| answer.descent.origin.as_ref()));
+        let last = handovers.iter().max();
+        // A copy that was followed without a commit has its own number and place, but no destination has heard of it.
+        let uploaded_from = last.map(|last| last.to).or(origin.map(|origin| origin.copy)).filter(|copy| *copy != 0);
+        let is_other = uploaded_from.is_some_and(|copy| copy != self.copy) && !mutant("idle-clone-followed-after-loss");
+        if !Handover::is_given_up(&handovers, self.copy) {
+            if !is_other && self.claim.moved.is_none() {
+                return CopyStatus::Current;
+            }
+            match self.is_behind(&answers, database, deadline + STATE_TIMEOUT).await {
+                Some(true) => {}
+                Some(false) => return CopyStatus::Current,
+                None => return CopyStatus::Unknown,
+            }
         }
-        superseded(&String::from_utf8_lossy(&label.and_then(Result::ok).unwrap_or_default()))
+        match last {
+            Some(last) => superseded(&label_in(*last, &answers, database).await.unwrap_or_default()),
+            None => superseded(origin.map_or("", |origin| &origin.agent_label)),
+        }
     }
 
-    /// Whether it is a duplicate or a snapshot, and the original has gone on since.
-    async fn is_behind(self, destinations: &[NamedDestination], database: &DatabaseName, deadline: Instant) -> bool {
-        let Some(moved) = self.claim.moved.filter(|_| !mutant("stale-copy-followed-after-loss")) else { return false };
-        let ask = |named| time::timeout_at(deadline, Uploaded::at(named, database, self.lineage));
-        let answers = join_all(destinations.iter().map(ask)).await;
-        let uploaded = answers.into_iter().filter_map(|answer| answer.ok().flatten()).reduce(Uploaded::merge);
-        uploaded.is_some_and(|uploaded| uploaded.is_ahead_of(moved, self.claim.checksum.map(Checksum)))
+    /// `None` if the destination does not list its handovers by `deadline`.
+    async fn ask<'n>(
+        self,
+        named: &'n NamedDestination,
+        database: &DatabaseName,
+        deadline: Instant,
+    ) -> Option<Answer<'n>> {
+        let handovers = time::timeout_at(deadline, self.handovers(&*named.destination, database));
+        let (handovers, descent) = join(handovers, time::timeout_at(deadline, self.descent(named, database))).await;
+        Some(Answer { named, handovers: handovers.ok()??, descent: descent.ok().flatten().unwrap_or_default() })
+    }
+
+    /// Whether the destinations that have answered have a later state than this copy; `None` if one that fails now may.
+    async fn is_behind(self, answers: &[Answer<'_>], database: &DatabaseName, deadline: Instant) -> Option<bool> {
+        let asked =
+            answers.iter().map(|answer| time::timeout_at(deadline, Uploaded::at(answer.named, database, self.lineage)));
+        let states: Vec<_> = join_all(asked).await.into_iter().filter_map(|state| state.ok()?.ok()).collect();
+        let is_complete = states.len() == answers.len();
+        let uploaded = states.into_iter().flatten().reduce(Uploaded::merge);
+        let is_behind =
+            uploaded.is_some_and(|it| it.is_ahead_of(self.claim)) && !mutant("stale-copy-followed-after-loss");
+        (is_behind || is_complete).then_some(is_behind)
     }
 
     /// The handovers in its lineage; `None` if they cannot be listed.
@@ -102,22 +142,36 @@ impl<'a> FollowedCopy<'a> {
         Some(names.filter_map(|name| name.parse().ok()).collect())
     }
 
+    async fn descent(self, named: &NamedDestination, database: &DatabaseName) -> Option<Descent> {
+        let source = readable(named, database)?;
+        let listing = source.list(SearchScope::Narrow).await.ok()?;
+        let origin = listing.origins.get(&self.lineage).cloned();
+        Some(Descent { origin, continued_by: self.continued_by(&source, &listing).await })
+    }
+
     /// The label of the agent that began the newest lineage there with another copy, if that continues this one's, and
     /// is what a restore would choose.
     ///
     /// That copy has the same number if it was made with `cp -a` while there was no cluster. Then only its place tells it
     /// from this very file, whose note a rollback or a power cut may have taken back.
-    async fn continued_by(self, named: &NamedDestination, database: &DatabaseName) -> Option<String> {
-        let source = readable(named, database).filter(|_| !mutant("later-lineages-ignored"))?;
-        let listing = source.list(SearchScope::Narrow).await.ok()?;
-        let newest = listing.newest(When::Newest).filter(|newest| *newest != self.lineage)?;
+    async fn continued_by(self, source: &DestinationSource, listing: &Listing) -> Option<String> {
+        let newest =
+            listing.newest(When::Newest).filter(|it| *it != self.lineage && !mutant("later-lineages-ignored"))?;
         let origin = listing.origins.get(&newest).filter(|origin| origin.copy != 0)?;
         let is_here = origin.agent_label == shown_label(&self.claim.agent_label) && self.claim.moved.is_none();
         let is_other = origin.copy != self.copy || !is_here && !mutant("duplicate-followed-after-loss");
         let is_later = listing.line_of(newest).contains(&self.lineage);
-        (is_other && is_later && competing_lineages(&source, &listing, When::Newest).await.is_empty())
+        (is_other && is_later && competing_lineages(source, listing, When::Newest).await.is_empty())
             .then(|| origin.agent_label.clone())
     }
+}
+
+/// The label of the agent that `handover` leads to.
+async fn label_in(handover: Handover, answers: &[Answer<'_>], database: &DatabaseName) -> Option<String> {
+    let destination = &answers.iter().find(|answer| answer.handovers.contains(&handover))?.named.destination;
+    let name = format!("{database}/{handover}");
+    let label = time::timeout(LABEL_TIMEOUT, destination.read(&name, 0, MAX_LABEL_BYTES as u64)).await.ok()?.ok()?;
+    Some(String::from_utf8_lossy(&label).into_owned())
 }
 
 fn superseded(label: &str) -> CopyStatus {

@@ -1,12 +1,12 @@
-//! What destinations have of the lineage of a lost cluster, and whether a file that has moved is older.
+//! What destinations have of the lineage of a lost cluster, and whether a file from elsewhere is older.
 
 use std::sync::Arc;
 
-use seawall_destination::NamedDestination;
+use seawall_destination::{DestinationError, NamedDestination};
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Lineage, Txid};
-use seawall_proto::v1::Move;
+use seawall_proto::v1::{ClaimRequest, Head};
 
 use super::newer_state::readable;
 use crate::restore::{SourceObject, list_segments, time_of_state};
@@ -23,19 +23,26 @@ pub(super) struct Uploaded {
 }
 
 impl Uploaded {
-    /// `None` if the destination has nothing of `lineage`, or does not answer.
-    pub(super) async fn at(named: &NamedDestination, database: &DatabaseName, lineage: Lineage) -> Option<Self> {
+    /// `None` if the destination has nothing of `lineage`.
+    ///
+    /// # Errors
+    /// It cannot be listed.
+    pub(super) async fn at(
+        named: &NamedDestination,
+        database: &DatabaseName,
+        lineage: Lineage,
+    ) -> Result<Option<Self>, DestinationError> {
         let destination = &named.destination;
-        let mut segments = list_segments(&**destination, database).await.ok()?;
+        let mut segments = list_segments(&**destination, database).await?;
         segments.retain(|(name, _)| name.lineage == lineage);
-        let (name, size) = *segments.iter().max_by_key(|(name, _)| name.last)?;
+        let Some(&(name, size)) = segments.iter().max_by_key(|(name, _)| name.last) else { return Ok(None) };
         let mut commit_time_ms = None;
         if let Some(source) = readable(named, database) {
             let object = SourceObject::listed(&Arc::from(destination.url()), name, size);
             commit_time_ms = time_of_state(&source, &object, name.last).await.ok().map(|time| time.0);
         }
         let all = segments.iter().map(|(name, _)| name.checksum_after).collect();
-        Some(Self { last: name.last, commit_time_ms, newest: name.checksum_after, all })
+        Ok(Some(Self { last: name.last, commit_time_ms, newest: name.checksum_after, all }))
     }
 
     /// What two destinations have together.
@@ -49,24 +56,31 @@ impl Uploaded {
         newer
     }
 
-    /// Whether there is a newer state than that of a file that has `moved`. Also true if the answer depends on the file's
-    /// `checksum`, and that is not known yet.
-    pub(super) fn is_ahead_of(&self, moved: Move, checksum: Option<Checksum>) -> bool {
+    /// Whether there is a newer state than that of the claimed file. Also true if the answer depends on the file's
+    /// checksum, and that is not known yet.
+    pub(super) fn is_ahead_of(&self, claim: &ClaimRequest) -> bool {
+        let checksum = claim.checksum.map(Checksum);
         if checksum == Some(self.newest) {
             false
-        } else if moved.is_duplicate && moved.stopped_at > 0 {
+        } else if let Some(moved) = claim.moved.filter(|moved| moved.is_duplicate && moved.stopped_at > 0) {
             Txid(moved.stopped_at) < self.last
         } else {
             // It may have been salvaged from the same disaster, with commits that no destination has. Txids that were
             // sent in vain are used again, so the time counts too.
-            let is_earlier = Txid(moved.shipped_txid) < self.last || Some(moved.shipped_time_ms) < self.commit_time_ms;
-            is_earlier || checksum.is_none_or(|checksum| self.all.contains(&checksum))
+            let is_before =
+                |noted: &Head| Txid(noted.txid) < self.last || Some(noted.commit_time_ms) < self.commit_time_ms;
+            // The WAL may have been left behind in a move.
+            let is_earlier_state =
+                claim.moved.is_some() && checksum.is_none_or(|checksum| self.all.contains(&checksum));
+            claim.last_state.as_ref().is_none_or(is_before) || is_earlier_state
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use seawall_proto::v1::Move;
+
     use super::*;
 
     /// The states have their txids as checksums.
@@ -79,9 +93,10 @@ mod tests {
     #[test]
     fn a_salvaged_file_is_taken_unless_something_shows_that_it_is_old() {
         let uploaded = uploaded(&[3, 7], Some(80_000)).merge(uploaded(&[5, 9], Some(100_000)));
-        let is_ahead = |stopped_at, shipped_time_ms, checksum: Option<u64>| {
-            let moved = Move { is_duplicate: true, stopped_at, shipped_txid: 9, shipped_time_ms };
-            uploaded.is_ahead_of(moved, checksum.map(Checksum))
+        let is_ahead = |stopped_at, commit_time_ms, checksum| {
+            let moved = Some(Move { is_duplicate: true, stopped_at });
+            let last_state = Some(Head { txid: 9, commit_time_ms, ..Head::default() });
+            uploaded.is_ahead_of(&ClaimRequest { moved, last_state, checksum, ..ClaimRequest::default() })
         };
         assert!(is_ahead(0, 100_000, None), "its content is needed");
         assert!(!is_ahead(0, 100_000, Some(10)));
@@ -94,9 +109,15 @@ mod tests {
 
     #[test]
     fn txids_are_enough_to_tell_a_snapshot_from_its_disk() {
-        let is_ahead = |stopped_at, shipped_txid| {
-            let moved = Move { is_duplicate: false, stopped_at, shipped_txid, shipped_time_ms: 0 };
-            uploaded(&[5, 9], None).is_ahead_of(moved, Some(Checksum(10)))
+        let is_ahead = |stopped_at, txid| {
+            let (moved, last_state) =
+                (Some(Move { is_duplicate: false, stopped_at }), Some(Head { txid, ..Head::default() }));
+            uploaded(&[5, 9], None).is_ahead_of(&ClaimRequest {
+                moved,
+                last_state,
+                checksum: Some(10),
+                ..ClaimRequest::default()
+            })
         };
         assert!(is_ahead(0, 8) && !is_ahead(0, 9));
         assert!(is_ahead(9, 8), "the power failed right after a clean stop");

@@ -121,13 +121,15 @@ fn has_number(known: v1::FileId, claimed: v1::FileId) -> bool {
 }
 
 /// The claimed file, with the number that identifies it from now on, wherever it turns up. It gets a new one if it has
-/// none, or has been moved: the move may have left a file with the old number behind, even on a disk that looks the same.
+/// none, or is not where the last one was: a file with the old number may be left behind, even on a disk that looks
+/// the same. And only a new number shows destinations that the original is followed again, after a clone that
+/// committed nothing.
 pub(super) fn numbered(view: Option<&DatabaseView>, claim: &v1::ClaimRequest) -> Option<v1::FileId> {
     let claimed = claim.file?;
     let has_new_place = view.is_some_and(|view| !is_same_place(view, claim) && move_of(view, claim).is_some());
     let (copy, former_copy) = match view.and_then(|view| view.file) {
         _ if claimed.copy == 0 => (random::u64(), 0),
-        Some(known) if has_number(known, claimed) && (has_new_place || is_elsewhere(known, claimed)) => {
+        Some(known) if has_new_place || has_number(known, claimed) && is_elsewhere(known, claimed) => {
             (random::u64(), claimed.copy)
         }
         Some(known) if lacks_new_number(known, claimed) => (known.copy, known.former_copy),
@@ -192,7 +194,8 @@ impl Shared {
     ) -> Option<OtherCopy> {
         // The right agent may have claimed the database, and been interrupted during its first transaction.
         let is_undecided = self.replica.database(database).is_none_or(|view| {
-            let is_rival = FollowedCopy::of(claim).is_some() && !is_same_file(view.file, claim.file);
+            let is_known = is_same_file(view.file, claim.file) && is_same_place(&view, claim);
+            let is_rival = FollowedCopy::of(claim).is_some() && !is_known;
             view.head.txid == 0 && is_rival && !mutant("empty-lineage-open-to-old-copies")
         });
         if claim.new_lineage || mutant("old-copy-followed") || !is_undecided {
@@ -307,7 +310,7 @@ mod tests {
     fn a_file_that_has_moved_must_not_be_older_than_the_last_change() {
         let moved = |is_duplicate, stopped_at, reached| v1::ClaimRequest {
             noted: Some(v1::State { lineage: 5, ..v1::State::default() }),
-            moved: Some(v1::Move { is_duplicate, stopped_at, ..v1::Move::default() }),
+            moved: Some(v1::Move { is_duplicate, stopped_at }),
             reached: Some(reached),
             ..claim("two:/app.db", file(1, 7))
         };
