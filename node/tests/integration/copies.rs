@@ -302,3 +302,26 @@ fn a_clone_that_was_tried_without_a_commit_is_refused_even_if_every_node_is_lost
     assert!(refusal.contains("/app.db, but this file is at txid"), "{refusal}");
     ship(&mut cluster, &original, 5);
 }
+
+#[test]
+fn encrypted_destinations_are_enough_to_refuse_a_copy_from_before_two_losses() {
+    let mut cluster = Cluster::new(1, "");
+    cluster.encrypt_destinations();
+    let original = cluster.ship();
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.take_agent().terminate(TIMEOUT);
+    let old = duplicate(&original, cluster.path("old.db"));
+    for is_last in [false, true] {
+        cluster.lose_nodes();
+        cluster.start_nodes();
+        if is_last {
+            let refusal = assert_refused(&mut cluster, &old);
+            assert!(refusal.contains("the newest state of `app` is txid"), "{refusal}");
+        }
+        application::write(&original, SEED, Some(5));
+        cluster.move_database(original.clone());
+        cluster.start_agent();
+        cluster.sync_until_done("app", "all", TIMEOUT);
+        cluster.take_agent().terminate(TIMEOUT);
+    }
+}

@@ -115,10 +115,7 @@ fn what_is_stored_betrays_no_content_and_comes_back_with_the_identity_alone() {
 #[test]
 fn a_cluster_without_nodes_is_recovered_with_the_identity() {
     let mut cluster = support::Cluster::new(1, "");
-    for name in ["one", "two"] {
-        let encrypted = format!("name: {name}, encrypt: {{ recipients: [ {RECIPIENT} ] }},");
-        cluster.replace_destination(&format!("name: {name},"), &encrypted);
-    }
+    cluster.encrypt_destinations();
     let database = cluster.ship();
     cluster.sync_until_done("app", "all", TIMEOUT);
     cluster.lose_nodes();

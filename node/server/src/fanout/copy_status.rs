@@ -14,7 +14,7 @@ use seawall_replica::state::{MAX_LABEL_BYTES, shorten};
 
 use super::newer_state::readable;
 use super::uploaded::Uploaded;
-use crate::restore::{DestinationSource, Listing, RestoreSource, SearchScope, When, competing_lineages};
+use crate::restore::{DestinationSource, Listing, RestoreSource, SearchScope, When, competing_lineages, list_segments};
 
 /// How long the destinations have. One that is away must not keep commits from the cluster.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -58,7 +58,7 @@ struct Answer<'a> {
 #[derive(Default)]
 struct Descent {
     origin: Option<v1::Origin>,
-    /// The label of the agent that has continued it in a later lineage, with another copy.
+    /// The label of the agent that has continued it in a later lineage, with another copy; empty if it is not known.
     continued_by: Option<String>,
 }
 
@@ -143,7 +143,12 @@ impl<'a> FollowedCopy<'a> {
     }
 
     async fn descent(self, named: &NamedDestination, database: &DatabaseName) -> Option<Descent> {
-        let source = readable(named, database)?;
+        let Some(source) = readable(named, database) else {
+            // Any later lineage may continue this one.
+            let segments = list_segments(&*named.destination, database).await.ok()?;
+            let has_later = segments.iter().any(|(name, _)| name.lineage > self.lineage);
+            return Some(Descent { origin: None, continued_by: has_later.then(String::new) });
+        };
         let listing = source.list(SearchScope::Narrow).await.ok()?;
         let origin = listing.origins.get(&self.lineage).cloned();
         Some(Descent { origin, continued_by: self.continued_by(&source, &listing).await })

@@ -10,6 +10,7 @@ use base64::prelude::BASE64_STANDARD;
 use seawall_host::real::free_port;
 use serde_json::Value;
 
+use super::encryption::RECIPIENT;
 use super::{Process, application, seawall, wait_for};
 
 /// Requests a path with these additional headers. Returns the whole response with its status line.
@@ -208,6 +209,14 @@ impl Cluster {
     pub fn replace_destination(&mut self, old: &str, new: &str) {
         assert!(self.destinations.contains(old));
         self.destinations = self.destinations.replace(old, new);
+    }
+
+    /// Encrypts the destinations `one` and `two`, from the next start of the nodes.
+    pub fn encrypt_destinations(&mut self) {
+        for name in ["one", "two"] {
+            let encrypted = format!("name: {name}, encrypt: {{ recipients: [ {RECIPIENT} ] }},");
+            self.replace_destination(&format!("name: {name},"), &encrypted);
+        }
     }
 
     pub fn log_of(&self, name: &str) -> String {
