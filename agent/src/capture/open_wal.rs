@@ -51,6 +51,13 @@ pub(super) struct Committed {
     pub(super) is_backfilled: bool,
 }
 
+/// How much of a WAL is in the database file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Copied {
+    salts: Option<[u8; 8]>,
+    frames: u32,
+}
+
 /// What keeps a long WAL from restarting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
@@ -258,12 +265,16 @@ impl OpenWal {
         (snapshot.max_frame > 0).then_some(snapshot.page_count)
     }
 
-    /// How many frames are copied into the database file; `None` if some may be copied only in part.
-    pub(super) fn copied(&self) -> Option<u32> {
-        let Some(index) = self.index.as_ref().filter(|_| self.is_index_live) else { return Some(0) };
-        let header = index.header().ok()??;
-        // Old versions of SQLite do not write `attempted`.
-        (header.attempted == header.backfilled && !self.is_checkpointing()).then_some(header.backfilled)
+    /// What checkpoints have copied into the database file; `None` if some frames may be copied only in part.
+    pub(super) fn copied(&self) -> Option<Copied> {
+        let Some(index) = self.index.as_ref().filter(|_| self.is_index_live) else {
+            return Some(Copied { salts: self.frames.chain.as_ref().map(|chain| chain.salts), frames: 0 });
+        };
+        // The salts come from the same header as the count: the WAL may have restarted since the last look.
+        let IndexHeader { snapshot, backfilled, attempted, .. } = index.header().ok()??;
+        // A restart resets the count last. Old versions of SQLite do not write `attempted`.
+        let is_settled = backfilled <= snapshot.max_frame && attempted == backfilled && !self.is_checkpointing();
+        is_settled.then_some(Copied { salts: Some(snapshot.salts), frames: backfilled })
     }
 
     /// What keeps a long WAL from restarting; `None` if it is short, or can restart.

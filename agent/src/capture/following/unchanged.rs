@@ -11,7 +11,7 @@ use seawall_proto::position::PageNumber;
 use super::Capture;
 use crate::capture::error::{CaptureError, Discontinuity, OpenError};
 use crate::capture::file_stamp::FileStamp;
-use crate::capture::open_wal::{Committed, OpenWal};
+use crate::capture::open_wal::{Committed, Copied, OpenWal};
 
 /// A file of at most this size is read again if its time proves nothing.
 const SMALL_BYTES: u64 = 1 << 20;
@@ -23,8 +23,7 @@ const OPENS_WITHIN: Duration = Duration::from_secs(1);
 /// The database file while no checkpoint ran.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BetweenCheckpoints {
-    /// The salts of the WAL, and how many of its frames were in the file.
-    copied: (Option<[u8; 8]>, u32),
+    copied: Copied,
     stat: Stat,
 }
 
@@ -120,11 +119,8 @@ impl Capture {
     /// they copy.
     fn check_between_checkpoints(&mut self) -> Result<(), CaptureError> {
         let Some(open_wal) = &self.open_wal else { return Ok(()) };
-        let (frames, stat) = (open_wal.copied(), self.database_stat()?);
-        let salts = open_wal.frames.chain.as_ref().map(|chain| chain.salts);
-        let now = frames
-            .filter(|_| open_wal.copied() == frames)
-            .map(|frames| BetweenCheckpoints { copied: (salts, frames), stat });
+        let (copied, stat) = (open_wal.copied(), self.database_stat()?);
+        let now = copied.filter(|_| open_wal.copied() == copied).map(|copied| BetweenCheckpoints { copied, stat });
         let before = std::mem::replace(&mut self.between_checkpoints, now);
         match (before, now) {
             (Some(before), Some(now)) if now.is_overwritten(&before) => Err(Discontinuity::Overwritten.into()),
@@ -184,5 +180,33 @@ impl Capture {
             return Err(CaptureError::Busy);
         }
         Err(OpenError::OtherWal { path: self.paths.database.clone() }.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::capture::Look;
+
+    #[test]
+    fn a_wal_that_restarts_in_the_middle_of_a_look_is_no_sign_of_an_overwritten_file() {
+        seawall_host::real::install();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("app.db");
+        let app = rusqlite::Connection::open(&path).unwrap();
+        app.execute_batch("PRAGMA journal_mode=WAL; CREATE TABLE t(a)").unwrap();
+        let mut capture = Capture::open(&path, Arc::default()).unwrap();
+        capture.attach().unwrap();
+        assert_eq!(capture.look().unwrap(), Look::Nothing);
+
+        // These are the steps of the next look, with the application in between.
+        app.execute_batch("PRAGMA wal_checkpoint").unwrap();
+        assert!(capture.open_wal.as_mut().unwrap().allow_restart(&capture.paths).unwrap());
+        app.execute_batch("INSERT INTO t VALUES (1)").unwrap();
+        capture.allow_restart().unwrap();
+        capture.check_unchanged().unwrap();
+        assert_eq!(capture.look().unwrap(), Look::Found);
     }
 }
