@@ -9,6 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 use seawall_destination::VerificationOptions;
 use seawall_host::net::Address;
 use seawall_host::{process, task, time};
+use seawall_replica::consensus::StartError;
 use seawall_server::config::{AlertsConfig, MemberConfig, NodeConfig};
 use seawall_server::node::{Node, NodeParts};
 use seawall_server::security::NodeSecurity;
@@ -24,6 +25,9 @@ use crate::world::{self, Machine};
 
 /// The port of every node.
 const PORT: u16 = 7400;
+
+/// The data directory of every node.
+const DATA_DIR: &str = "/data";
 
 /// How long a supervisor waits before it restarts a program.
 const RESTART_WAIT: Range<Duration> = Duration::from_millis(100)..Duration::from_secs(2);
@@ -273,7 +277,7 @@ impl Cluster {
             listed.map(|index| MemberConfig { id: index as u64 + 1, address: self.nodes[index].address.clone() });
         let config = NodeConfig {
             id: index as u64 + 1,
-            data_dir: "/data".into(),
+            data_dir: DATA_DIR.into(),
             listen: it.address.clone(),
             http: None,
             cluster_name: "sim".to_owned(),
@@ -340,15 +344,22 @@ impl Cluster {
         self.nodes[index].stop.notify_one();
     }
 
+    /// Whether a node that has ended itself for this `reason` may be no member. The cluster can finish a removal long
+    /// before the operator, whose command was killed, learns of it.
+    fn may_be_removed(&self, index: usize, reason: &str) -> bool {
+        let roster = self.roster();
+        let refusal = StartError::Removed { directory: DATA_DIR.into(), id: index as u64 + 1 };
+        !roster.everyone().contains(&index)
+            || roster.change().and_then(Change::goes) == Some(index) && reason == refusal.to_string()
+    }
+
     /// Restarts programs that end themselves, like an init system.
     pub async fn supervise(self: Arc<Self>) {
         loop {
             let death = world::current().next_death().await;
             let Some(index) = self.nodes.iter().position(|node| node.machine == death.machine) else { continue };
             let reason = death.reason;
-            // A removed node is not restarted.
-            let is_member = self.roster().everyone().contains(&index);
-            if reason != IN_ORDER && is_member && !self.nodes[index].program().disk_failed {
+            if reason != IN_ORDER && !self.may_be_removed(index, &reason) && !self.nodes[index].program().disk_failed {
                 let text = format!("node {} ended itself although its disk never failed: {reason}", index + 1);
                 world::current().violate("a node ends itself only when its disk fails", text);
             }
