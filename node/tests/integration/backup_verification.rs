@@ -106,7 +106,9 @@ async fn until(what: &str, mut condition: impl FnMut() -> bool) {
 async fn until_back(cluster: &Cluster, folder: &str, before: &BTreeMap<String, Vec<u8>>) {
     until("everything is back", || {
         let now = objects(cluster, folder);
+        let is_snapshot = |name: &str| name.parse::<ObjectName>().unwrap().level == Level::Snapshot;
         before.iter().all(|(name, content)| now.get(name) == Some(content))
+            && now.keys().all(|name| before.contains_key(name) || is_snapshot(name))
     })
     .await;
 }
