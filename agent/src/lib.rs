@@ -250,7 +250,15 @@ impl Agent {
 fn note_stops<'a>(databases: impl Iterator<Item = &'a DatabaseHandle>) -> BoxFuture<'static, ()> {
     let files: Vec<_> = databases.map(|it| (it.path.clone(), Arc::clone(&it.shared))).collect();
     Box::pin(async move {
-        let noting = task::blocking(move || ship::note_stops(&files));
+        let noting = task::blocking(move || {
+            for (path, shared) in &files {
+                shared.note.stopped(path, shared.status().head);
+            }
+            // This comes last, because it takes syncs, and the time may not be enough for all.
+            for (path, shared) in &files {
+                shared.note.catch_up(path);
+            }
+        });
         _ = time::timeout(RELEASE_TIMEOUT, noting).await;
     })
 }

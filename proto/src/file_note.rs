@@ -10,12 +10,14 @@ impl FileNote {
         value.and_then(|value| Self::decode(&*value).ok()).unwrap_or_default()
     }
 
-    /// How the file with this note has moved, if it has. `actual` has its true place, inode and time of creation.
+    /// How the file with this note has moved, if it has. `actual` has its true place, mount, inode and time of creation.
     pub fn moved_to(&self, actual: &Self) -> Option<Move> {
         // A new file often gets the inode of a deleted one. But not every kernel reports when a file was created.
         let is_recreated = self.created_ns != actual.created_ns && self.created_ns != 0 && actual.created_ns != 0;
-        (self.place != 0 && self.place != actual.place)
-            .then_some(Move { is_duplicate: self.inode != actual.inode || is_recreated, stopped_at: self.stopped_at })
+        let is_duplicate = self.inode != actual.inode || is_recreated;
+        let is_in_new_container = self.mount != 0 && self.mount == actual.mount && !is_duplicate;
+        (self.place != 0 && self.place != actual.place && !is_in_new_container)
+            .then_some(Move { is_duplicate, stopped_at: self.stopped_at })
     }
 
     /// The last state that the file is known to have had: one that was restored to it, or shipped from it. Its commit
@@ -46,6 +48,15 @@ mod tests {
         assert_eq!(is_duplicate(file(2, 12, 0)), Some(false), "an older kernel");
         assert_eq!(is_duplicate(file(2, 13, 500)), Some(true));
         assert_eq!(is_duplicate(file(2, 12, 600)), Some(true), "the first file of each new disk has the same inode");
+    }
+
+    #[test]
+    fn a_file_has_not_moved_if_only_its_container_is_new() {
+        let on = |mount, note| FileNote { mount, ..note };
+        let has_moved = |actual| on(3, file(1, 12, 500)).moved_to(&actual).is_some();
+        assert!(!has_moved(on(3, file(2, 12, 500))));
+        assert!(has_moved(on(4, file(2, 12, 500))), "a clone of its disk");
+        assert!(has_moved(on(3, file(2, 13, 500))), "a duplicate");
     }
 
     #[test]

@@ -19,7 +19,6 @@ use super::cluster::Cluster;
 use super::config::DriverConfig;
 use super::end::{End, Suspended, end_of};
 use super::local_copy::LocalCopy;
-use super::note::note_claim;
 use super::session::{Claim, QUARANTINED, SCRUB_EVERY, Session};
 use super::shared::Shared;
 use super::source::{NO_HEAD, Source, StartFailed, position_of};
@@ -229,7 +228,7 @@ impl Driver {
         }
         let (path, label, shared) = (self.config.path.clone(), self.config.label.clone(), Arc::clone(&self.shared));
         let (lineage, copy) = (head.lineage, granted.copy);
-        let noted = task::blocking(move || note_claim(&path, &shared, &label, lineage, copy)).await;
+        let noted = task::blocking(move || shared.note.claimed(&path, &label, lineage, copy)).await;
         noted.map_err(|error| End::Unusable(error.to_string()))?;
         let page_size = PageSize::new(head.page_size).ok().filter(|size| *size == capture.page_size());
         // Wrong copies are no base for a comparison: everything is shipped.

@@ -9,7 +9,7 @@ use seawall_proto::checksum::Checksum;
 use seawall_proto::state::PageVector;
 use seawall_proto::v1::{ClaimRequest, FileId, FileNote, Head, Move, State};
 
-use super::note::{hash, machine, read_note, whereabouts};
+use super::note::{boot, machine, read_note, whereabouts};
 use super::source::{NO_HEAD, Source};
 use crate::AgentSizes;
 use crate::capture::{Capture, CaptureError, Resumption};
@@ -33,10 +33,9 @@ impl LocalCopy {
         let (Ok(Some(stat)), Ok(file_system)) = (local::stat(path), local::file_system(path)) else {
             return Self { file: None, note, moved: None };
         };
-        let (inode, copy, machine) = (stat.identity.inode, note.copy, machine());
-        let boot = local::boot_id().map_or(0, |id| hash(&id));
-        let file = Some(FileId { file_system, inode, copy, machine, boot, former_copy: 0 });
-        Self { file, note, moved: note.moved_to(&whereabouts(&stat, machine, label)) }
+        let (inode, copy) = (stat.identity.inode, note.copy);
+        let file = Some(FileId { file_system, inode, copy, machine: machine(), boot: boot(), former_copy: 0 });
+        Self { file, note, moved: note.moved_to(&whereabouts(&stat, label)) }
     }
 
     /// The part of a claim that describes the file.

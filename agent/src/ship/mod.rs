@@ -23,7 +23,6 @@ pub(crate) use cluster::Cluster;
 pub(crate) use config::DriverConfig;
 pub(crate) use driver::Driver;
 pub use local_copy::LocalCopy;
-pub(crate) use note::note_stops;
 pub use other_copy::compare_copies;
 pub(crate) use refresh_clock::refresh_clock;
 pub(crate) use shared::Shared;

@@ -29,6 +29,11 @@ pub fn compare_copies(database: &DatabaseName, other: &OtherCopy, this: &str, la
     let with_lineage = newest.zip(own).is_some_and(|(newest, own)| newest.lineage != own.lineage);
     let whose = if other.agent_label.is_empty() { "another file" } else { &other.agent_label };
     let theirs = match newest {
+        Some(newest) if other.is_encrypted => format!(
+            "the newest state of `{database}` is {}, shipped from {whose} (the backup is encrypted: with its key, \
+             `seawall history` shows when and where)",
+            state(newest, with_lineage)
+        ),
         Some(newest) => {
             format!("the newest state of `{database}` is {}, shipped from {whose}", state(newest, with_lineage))
         }
@@ -83,7 +88,12 @@ mod tests {
 
     /// What is said if the newest state is txid 9 of lineage 5, after 70 seconds.
     fn said(found: Option<Head>, last_known: Option<&Head>) -> String {
-        let other = OtherCopy { agent_label: "web2:/app.db".to_owned(), head: Some(head(5, 9, 70)), found };
+        let other = OtherCopy {
+            agent_label: "web2:/app.db".to_owned(),
+            head: Some(head(5, 9, 70)),
+            found,
+            is_encrypted: false,
+        };
         compare_copies(&"app".parse().unwrap(), &other, "this file", last_known)
     }
 

@@ -1,12 +1,11 @@
 //! What a database's task and its handles share.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use parking_lot::Mutex;
-use seawall_proto::v1::Head;
 use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
 
+use super::note::NoteWriter;
 use crate::capture::SuspendedCapture;
 use crate::status::{DatabaseState, DatabaseStatus};
 use crate::{Receipt, SyncError};
@@ -21,11 +20,7 @@ pub(crate) struct Shared {
     status: Mutex<DatabaseStatus>,
     requests: Mutex<Requests>,
     pub(super) requested: Notify,
-    /// Held while the note in the file is read, changed and written.
-    pub(super) note: Mutex<()>,
-    /// Grows with each claim and each stop. A sync may outlast its session, which must not write the note after that.
-    pub(super) note_generation: AtomicU64,
-    last_sent: Mutex<Option<Head>>,
+    pub(crate) note: NoteWriter,
 }
 
 #[derive(Default)]
@@ -67,15 +62,6 @@ impl Shared {
     /// Changes the status.
     pub(crate) fn update(&self, change: impl FnOnce(&mut DatabaseStatus)) {
         change(&mut self.status.lock());
-    }
-
-    /// The last state of the file that was sent to the cluster.
-    pub(super) fn last_sent(&self) -> Option<Head> {
-        self.last_sent.lock().clone()
-    }
-
-    pub(super) fn set_last_sent(&self, state: Head) {
-        *self.last_sent.lock() = Some(state);
     }
 
     /// Asks for everything committed by now to be shipped.

@@ -94,11 +94,10 @@ impl<F: AsyncFn() -> bool> Judge<'_, F> {
         match self.status(name, &claim, restored, Instant::now() + ASK_TIMEOUT).await {
             CopyStatus::Superseded(_) if restored.is_some_and(is_in_history) => Verdict::Replaceable,
             CopyStatus::Superseded(label) => {
-                let file = (claim.file.map_or(0, |file| file.copy), claim.checksum);
                 // A node that lags knows less than the destinations that have spoken.
                 let other = match view.filter(|view| view.agent_label == label) {
                     Some(view) => other_copy(replica, name, view, claim.checksum).await,
-                    None => newer_copy(&destinations, name, file, label).await,
+                    None => newer_copy(&destinations, name, claim.checksum, label).await,
                 };
                 Verdict::Outdated(compare_copies(name, &other, "this file", claim.last_state.as_ref()))
             }

@@ -83,7 +83,7 @@ async fn outrun_by_twin<'a>(node: &Node, names: &'a [DatabaseName]) -> Option<(&
 /// `by` is the label of the agent that has continued the database, or empty.
 async fn out_of_date(config: &RunConfig, node: &Node, name: &DatabaseName, by: String) -> CommandError {
     let own = node.replica().database(name).map(|view| view.head);
-    let other = newer_copy(&node.destinations().list(), name, (0, None), by).await;
+    let other = newer_copy(&node.destinations().list(), name, None, by).await;
     let cause = compare_copies(name, &other, "this machine", own.as_ref());
     CommandError::failure(format!(
         "the application was not started, because `{name}` is out of date here: {cause}. To continue with the newest \

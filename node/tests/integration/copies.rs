@@ -111,6 +111,8 @@ fn a_move_that_copies_the_number_of_a_file_leaves_an_old_copy_behind_too() {
     ship(&mut cluster, &moved, 5);
     cluster.take_agent().terminate(TIMEOUT);
     assert_refused(&mut cluster, &old);
+    let history = stdout(&seawall(["history", &format!("file://{}/app", cluster.path("one").display())]));
+    assert!(history.contains("(since moved to ") && history.contains("/moved.db)"), "{history}");
 }
 
 #[test]
@@ -317,6 +319,7 @@ fn encrypted_destinations_are_enough_to_refuse_a_copy_from_before_two_losses() {
         if is_last {
             let refusal = assert_refused(&mut cluster, &old);
             assert!(refusal.contains("the newest state of `app` is txid"), "{refusal}");
+            assert!(refusal.contains("with its key, `seawall history` shows when and where"), "{refusal}");
         }
         application::write(&original, SEED, Some(5));
         cluster.move_database(original.clone());

@@ -145,3 +145,30 @@ fn the_application_does_not_start_on_a_whole_disk_whose_clone_or_original_has_go
     let log = String::from_utf8(start("second", &disk).stderr).unwrap();
     assert!(says_how_far_behind(&log, "shipped from fourth:"), "{log}");
 }
+
+#[test]
+fn after_a_crash_and_a_loss_the_application_starts_in_a_new_container_although_the_note_lags() {
+    if !may_unshare(&OWN_NAME) {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let disk = directory.path().join("disk");
+    let database = disk.join("app.db");
+    fs::create_dir(&disk).unwrap();
+    application::create(&database);
+    stdout(&start("first", &disk));
+    let lagging = FileNote { stopped_at: 0, ..note_of(&database) };
+    application::write(&database, SEED, Some(5));
+    stdout(&start("first", &disk));
+    application::write(&database, SEED, Some(5));
+    fs::remove_dir_all(disk.join(".app.db-seawall")).unwrap();
+
+    // On another device, or after a restart of the machine, it could be a snapshot.
+    local::set_attribute(&database, FILE_NOTE, &FileNote { mount: !lagging.mount, ..lagging }.encode_to_vec()).unwrap();
+    let log = String::from_utf8(start("second", &disk).stderr).unwrap();
+    assert!(says_how_far_behind(&log, "app.db is out of date"), "{log}");
+    local::set_attribute(&database, FILE_NOTE, &lagging.encode_to_vec()).unwrap();
+    stdout(&start("second", &disk));
+    stdout(&seawall_in(directory.path(), &["restore", "-o", "copy.db", "file://backups/app"]));
+    assert_eq!(application::read_commits(&directory.path().join("copy.db")), 10);
+}

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::support::application::{self, Contents};
+use crate::support::encryption::IDENTITY;
 use crate::support::{Cluster, seawall, stdout};
 
 pub const SEED: u64 = 31;
@@ -88,6 +89,31 @@ fn a_cluster_that_is_lost_before_it_uploads_anything_leaves_no_gap_in_the_line_o
     };
     assert!(warnings_of("one").contains(&format!("has nothing of lineage {lineage}")));
     assert!(!warnings_of("two").contains("has nothing of"));
+}
+
+#[test]
+fn a_restore_from_an_encrypted_destination_bridges_such_a_gap_too() {
+    let mut cluster = Cluster::new(1, "");
+    cluster.encrypt_destinations();
+    let database = cluster.ship();
+    for round in 0..3 {
+        application::write(&database, SEED, Some(5));
+        cluster.sync_until_done("app", "all", TIMEOUT);
+        let lineage = cluster.sync("app", "all", "10s").unwrap()["lineage"].as_str().unwrap().to_owned();
+        cluster.take_agent().kill();
+        cluster.lose_nodes();
+        if round == 1 {
+            fs::remove_dir_all(cluster.path(&format!("one/app/@{lineage}"))).unwrap();
+        }
+        if round < 2 {
+            cluster.start_nodes();
+            cluster.start_agent();
+        }
+    }
+    let (key, source) = (cluster.path("key.txt"), format!("file://{}/app", cluster.path("one").display()));
+    fs::write(&key, IDENTITY).unwrap();
+    let restored = cluster.restore(&source, &["--identity", key.to_str().unwrap()]).unwrap();
+    Contents::read(&restored).unwrap().assert_equals(&Contents::after(SEED, 15), &source);
 }
 
 #[test]

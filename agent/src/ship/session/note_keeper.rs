@@ -1,22 +1,19 @@
 //! Keeps the note in a database's file up to date with what is shipped. No commit waits for the syncs that this takes.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{Either, select};
-use parking_lot::Mutex;
-use seawall_host::local;
 use seawall_host::task::{self, OwnedTask};
 use seawall_host::time::{self, Instant};
 use seawall_proto::v1::Head;
 use tokio::sync::{Notify, Semaphore};
 
 use super::capturing::SharedSource;
-use crate::capture::with_wal;
 use crate::ship::config::DriverConfig;
-use crate::ship::note::{generation_of, lacks, note_shipped, sync_commits};
+use crate::ship::note::Unnoted;
 use crate::ship::shared::Shared;
 
 /// The shortest time between two renewals of a note.
@@ -34,13 +31,9 @@ pub(super) struct NoteKeeper {
 struct Work {
     path: PathBuf,
     shared: Arc<Shared>,
-    /// See [`Shared::note_generation`].
-    generation: u64,
     source: SharedSource,
     /// See [`DriverConfig::sync_turn`].
     sync_turn: Arc<Semaphore>,
-    /// The last state that was sent, until the note has it.
-    unnoted: Mutex<Option<Head>>,
     has_work: Notify,
     is_closed: Notify,
 }
@@ -50,10 +43,8 @@ impl NoteKeeper {
         let work = Arc::new(Work {
             path: config.path.clone(),
             shared: Arc::clone(shared),
-            generation: generation_of(shared),
             source: Arc::clone(source),
             sync_turn: Arc::clone(&config.sync_turn),
-            unnoted: Mutex::default(),
             has_work: Notify::new(),
             is_closed: Notify::new(),
         });
@@ -62,8 +53,7 @@ impl NoteKeeper {
 
     /// The file has had `state`, and that is sent to the cluster.
     pub(super) fn sent(&self, state: Head) {
-        self.work.shared.set_last_sent(state.clone());
-        *self.work.unnoted.lock() = Some(state);
+        self.work.shared.note.sent(state);
         self.work.has_work.notify_one();
     }
 
@@ -74,7 +64,7 @@ impl NoteKeeper {
 
     /// Whether nothing is left to do.
     pub(super) fn is_done(&self) -> bool {
-        self.work.unnoted.lock().is_none()
+        self.work.shared.note.unnoted().is_none()
     }
 }
 
@@ -82,63 +72,38 @@ impl Work {
     async fn run(self: Arc<Self>) {
         loop {
             self.has_work.notified().await;
-            let Some(state) = self.unnoted() else { continue };
-            if self.blocking(move |work| work.renew_without_sync(&state)).await == Some(false) {
+            if self.with_unnoted(Self::renew_without_sync).await == Some(false) {
                 let (turn, closed) = (pin!(self.sync_turn.acquire()), pin!(self.is_closed.notified()));
                 let Either::Left((_turn, _)) = select(turn, closed).await else {
                     self.has_work.notify_one();
                     continue;
                 };
-                let took = self.blocking(Self::sync_and_renew).await.unwrap_or_default();
+                let took = self.with_unnoted(Self::renew).await.unwrap_or_default();
                 time::sleep((took * SYNC_PAUSE_FACTOR).min(MAX_SYNC_PAUSE)).await;
             }
             time::sleep(NOTE_EVERY).await;
         }
     }
 
-    async fn blocking<T: Send + 'static>(self: &Arc<Self>, job: impl FnOnce(&Self) -> T + Send + 'static) -> Option<T> {
-        let work = Arc::clone(self);
-        task::blocking(move || job(&work)).await.ok()
+    /// Runs a `job` that blocks, unless the note is up to date.
+    async fn with_unnoted<T: Send + 'static>(self: &Arc<Self>, job: fn(&Self, &Unnoted) -> T) -> Option<T> {
+        let (work, unnoted) = (Arc::clone(self), self.shared.note.unnoted()?);
+        task::blocking(move || job(&work, &unnoted)).await.ok()
     }
 
-    fn unnoted(&self) -> Option<Head> {
-        self.unnoted.lock().clone()
-    }
-
-    /// False if that is not possible. Often the note is up to date, or SQLite has synced and closed the database.
-    fn renew_without_sync(&self, state: &Head) -> bool {
-        if lacks(&self.path, state) {
-            if has_wal(&self.path) {
-                return false;
-            }
-            self.renew(state);
+    /// False if that is not possible.
+    fn renew_without_sync(&self, unnoted: &Unnoted) -> bool {
+        let is_possible = !unnoted.needs_sync(&self.path);
+        if is_possible {
+            self.renew(unnoted);
         }
-        self.finish(state);
-        true
+        is_possible
     }
 
     /// Returns how long that took.
-    fn sync_and_renew(&self) -> Duration {
+    fn renew(&self, unnoted: &Unnoted) -> Duration {
         let began = Instant::now();
-        if let Some(state) = self.unnoted() {
-            // Otherwise the note stays behind, which only means that the file can prove less elsewhere.
-            if sync_commits(&self.path).is_ok() {
-                self.renew(&state);
-            }
-            self.finish(&state);
-        }
+        self.shared.note.renew(&self.path, unnoted, |change| self.source.lock().change_attributes(change));
         began.elapsed()
     }
-
-    fn renew(&self, state: &Head) {
-        self.source.lock().change_attributes(|| note_shipped(&self.path, &self.shared, self.generation, state));
-    }
-
-    fn finish(&self, state: &Head) {
-        self.unnoted.lock().take_if(|unnoted| unnoted == state);
-    }
-}
-
-fn has_wal(database: &Path) -> bool {
-    !matches!(local::stat(&with_wal(database).1), Ok(None))
 }

@@ -12,9 +12,9 @@ use seawall_proto::position::Lineage;
 use seawall_proto::v1;
 use seawall_replica::state::{MAX_LABEL_BYTES, shorten};
 
-use super::newer_state::readable;
 use super::uploaded::Uploaded;
-use crate::restore::{DestinationSource, Listing, RestoreSource, SearchScope, When, competing_lineages, list_segments};
+use super::visible::Visible;
+use crate::restore::{When, label_of_handover};
 
 /// How long the destinations have. One that is away must not keep commits from the cluster.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ pub enum CopyStatus {
 #[derive(Clone, Copy, Debug)]
 pub struct FollowedCopy<'a> {
     /// Its number.
-    pub(crate) copy: u64,
+    copy: u64,
     /// The lineage in which it was followed last.
     pub(crate) lineage: Lineage,
     claim: &'a v1::ClaimRequest,
@@ -51,13 +51,8 @@ pub struct FollowedCopy<'a> {
 struct Answer<'a> {
     named: &'a NamedDestination,
     handovers: Vec<Handover>,
-    descent: Descent,
-}
-
-/// What origins say about the lineage of a copy. Those at an encrypted destination cannot be read.
-#[derive(Default)]
-struct Descent {
-    origin: Option<v1::Origin>,
+    /// `None` if only the handovers, which are few, were listed in time.
+    visible: Option<Visible>,
     /// The label of the agent that has continued it in a later lineage, with another copy; empty if it is not known.
     continued_by: Option<String>,
 }
@@ -86,23 +81,26 @@ impl<'a> FollowedCopy<'a> {
         if answers.is_empty() && !destinations.is_empty() {
             return CopyStatus::Unknown;
         }
-        if let Some(label) = answers.iter().find_map(|answer| answer.descent.continued_by.as_deref()) {
+        if let Some(label) = answers.iter().find_map(|answer| answer.continued_by.as_deref()) {
             return superseded(label);
         }
         let handovers: Vec<Handover> = answers.iter().flat_map(|answer| &answer.handovers).copied().collect();
-        let origin = self.origin.or_else(|| answers.iter().find_map(|answer| answer.descent.origin.as_ref()));
+        let visible: Vec<&Visible> = answers.iter().filter_map(|answer| answer.visible.as_ref()).collect();
+        let origin = self.origin.or_else(|| visible.iter().find_map(|it| it.listing.origins.get(&self.lineage)));
         let last = handovers.iter().max();
         // A copy that was followed without a commit has its own number and place, but no destination has heard of it.
         let uploaded_from = last.map(|last| last.to).or(origin.map(|origin| origin.copy)).filter(|copy| *copy != 0);
         let is_other = uploaded_from.is_some_and(|copy| copy != self.copy) && !mutant("idle-clone-followed-after-loss");
         if !Handover::is_given_up(&handovers, self.copy) {
-            if !is_other && self.claim.moved.is_none() {
-                return CopyStatus::Current;
-            }
-            match self.is_behind(&answers, database, deadline + STATE_TIMEOUT).await {
+            let is_behind = if is_other || self.claim.moved.is_some() {
+                self.is_behind(&visible, deadline + STATE_TIMEOUT).await
+            } else {
+                Some(false)
+            };
+            match is_behind {
                 Some(true) => {}
-                Some(false) => return CopyStatus::Current,
-                None => return CopyStatus::Unknown,
+                Some(false) if visible.len() == answers.len() => return CopyStatus::Current,
+                Some(false) | None => return CopyStatus::Unknown,
             }
         }
         match last {
@@ -119,16 +117,20 @@ impl<'a> FollowedCopy<'a> {
         deadline: Instant,
     ) -> Option<Answer<'n>> {
         let handovers = time::timeout_at(deadline, self.handovers(&*named.destination, database));
-        let (handovers, descent) = join(handovers, time::timeout_at(deadline, self.descent(named, database))).await;
-        Some(Answer { named, handovers: handovers.ok()??, descent: descent.ok().flatten().unwrap_or_default() })
+        let rest = time::timeout_at(deadline, async {
+            let visible = Visible::at(named, database).await?;
+            Some((self.continued_by(&visible).await, visible))
+        });
+        let (handovers, rest) = join(handovers, rest).await;
+        let (continued_by, visible) = rest.ok().flatten().unzip();
+        Some(Answer { named, handovers: handovers.ok()??, visible, continued_by: continued_by.flatten() })
     }
 
-    /// Whether the destinations that have answered have a later state than this copy; `None` if one that fails now may.
-    async fn is_behind(self, answers: &[Answer<'_>], database: &DatabaseName, deadline: Instant) -> Option<bool> {
-        let asked =
-            answers.iter().map(|answer| time::timeout_at(deadline, Uploaded::at(answer.named, database, self.lineage)));
-        let states: Vec<_> = join_all(asked).await.into_iter().filter_map(|state| state.ok()?.ok()).collect();
-        let is_complete = states.len() == answers.len();
+    /// Whether these destinations have a later state than this copy; `None` if one that is too slow may.
+    async fn is_behind(self, visible: &[&Visible], deadline: Instant) -> Option<bool> {
+        let asked = visible.iter().map(|visible| time::timeout_at(deadline, Uploaded::at(visible, self.lineage)));
+        let states: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+        let is_complete = states.len() == visible.len();
         let uploaded = states.into_iter().flatten().reduce(Uploaded::merge);
         let is_behind =
             uploaded.is_some_and(|it| it.is_ahead_of(self.claim)) && !mutant("stale-copy-followed-after-loss");
@@ -142,41 +144,31 @@ impl<'a> FollowedCopy<'a> {
         Some(names.filter_map(|name| name.parse().ok()).collect())
     }
 
-    async fn descent(self, named: &NamedDestination, database: &DatabaseName) -> Option<Descent> {
-        let Some(source) = readable(named, database) else {
-            // Any later lineage may continue this one.
-            let segments = list_segments(&*named.destination, database).await.ok()?;
-            let has_later = segments.iter().any(|(name, _)| name.lineage > self.lineage);
-            return Some(Descent { origin: None, continued_by: has_later.then(String::new) });
-        };
-        let listing = source.list(SearchScope::Narrow).await.ok()?;
-        let origin = listing.origins.get(&self.lineage).cloned();
-        Some(Descent { origin, continued_by: self.continued_by(&source, &listing).await })
-    }
-
     /// The label of the agent that began the newest lineage there with another copy, if that continues this one's, and
     /// is what a restore would choose.
     ///
     /// That copy has the same number if it was made with `cp -a` while there was no cluster. Then only its place tells it
     /// from this very file, whose note a rollback or a power cut may have taken back.
-    async fn continued_by(self, source: &DestinationSource, listing: &Listing) -> Option<String> {
+    async fn continued_by(self, visible: &Visible) -> Option<String> {
+        let listing = &visible.listing;
         let newest =
             listing.newest(When::Newest).filter(|it| *it != self.lineage && !mutant("later-lineages-ignored"))?;
+        if visible.is_encrypted() {
+            // Without origins, any later lineage may continue this one.
+            return (newest > self.lineage).then(String::new);
+        }
         let origin = listing.origins.get(&newest).filter(|origin| origin.copy != 0)?;
         let is_here = origin.agent_label == shown_label(&self.claim.agent_label) && self.claim.moved.is_none();
         let is_other = origin.copy != self.copy || !is_here && !mutant("duplicate-followed-after-loss");
         let is_later = listing.line_of(newest).contains(&self.lineage);
-        (is_other && is_later && competing_lineages(source, listing, When::Newest).await.is_empty())
-            .then(|| origin.agent_label.clone())
+        (is_other && is_later && !visible.has_fork().await).then(|| origin.agent_label.clone())
     }
 }
 
 /// The label of the agent that `handover` leads to.
 async fn label_in(handover: Handover, answers: &[Answer<'_>], database: &DatabaseName) -> Option<String> {
     let destination = &answers.iter().find(|answer| answer.handovers.contains(&handover))?.named.destination;
-    let name = format!("{database}/{handover}");
-    let label = time::timeout(LABEL_TIMEOUT, destination.read(&name, 0, MAX_LABEL_BYTES as u64)).await.ok()?.ok()?;
-    Some(String::from_utf8_lossy(&label).into_owned())
+    time::timeout(LABEL_TIMEOUT, label_of_handover(&**destination, database, handover)).await.ok()?
 }
 
 fn superseded(label: &str) -> CopyStatus {

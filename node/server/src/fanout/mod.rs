@@ -39,6 +39,7 @@ mod upload_limits;
 mod uploaded;
 mod uploader;
 mod uploader_context;
+mod visible;
 
 pub(crate) use copy_status::shown_label;
 pub use copy_status::{CopyStatus, FollowedCopy};

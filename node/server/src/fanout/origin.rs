@@ -9,7 +9,6 @@ use seawall_host::probe::mutant;
 use seawall_host::random;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::handover::Handover;
 use seawall_proto::object_name::{ObjectName, origin_name};
 use seawall_proto::position::{Lineage, Position, Txid};
 use seawall_proto::v1;
@@ -120,20 +119,12 @@ pub(super) async fn record_origin(
     let begins_with = log.segments(database, lineage, Txid::NONE, 1).first().map(|record| record.checksum_after);
     let others: Vec<ObjectName> = others.into_iter().map(|(name, _)| name).collect();
     let parent = parent(view.origin.parent, begins_with, &others).filter(|_| !mutant("parent-not-named"));
-    // The cluster before this one may have been lost before it uploaded anything.
-    let ancestor = match parent.filter(|parent| parent.txid == 0) {
-        Some(parent) => {
-            let earlier = others.iter().map(|name| name.lineage).max().filter(|newest| newest.0 < parent.lineage);
-            of_same_file(destination, database, earlier, &names, &view.origin).await.map_or(0, |lineage| lineage.0)
-        }
-        None => 0,
-    };
     if is_new && parent.is_none() {
         warn_of_namesake(destination, database, &others, &view.origin).await;
     }
     let name = format!("{database}/{}", origin_name(lineage));
     let fence = fence_status.as_ref().map_or(0, FenceStatus::own);
-    let origin = v1::Origin { parent, ancestor, fence, cluster_uuid: log.cluster_uuid(), ..view.origin };
+    let origin = v1::Origin { parent, fence, cluster_uuid: log.cluster_uuid(), ..view.origin };
     // If it exists already, an earlier leader created it.
     destination.create(&name, vec![Bytes::from(origin.encode_to_vec())]).await?;
     Ok(Introduction { fence_status, is_useless, hashed_bytes, copy })
@@ -178,22 +169,6 @@ fn parent(noted: Option<v1::State>, begins_with: Option<Checksum>, others: &[Obj
         Some(noted) => Some(noted),
         None => newest(&|name| Some(name.checksum_after) == begins_with),
     }
-}
-
-/// `lineage`, if it followed the very file that `began` this one, from beginning to end. `names` are those of all the
-/// database's objects there.
-async fn of_same_file(
-    destination: &dyn Destination,
-    database: &DatabaseName,
-    lineage: Option<Lineage>,
-    names: &[(String, u64)],
-    began: &v1::Origin,
-) -> Option<Lineage> {
-    let origin = origin_of(destination, database, lineage?).await?;
-    let handovers = Handover::prefix(lineage?);
-    let has_moved = names.iter().any(|(name, _)| name.starts_with(&handovers));
-    let is_same = began.copy != 0 && (origin.copy, &origin.agent_label) == (began.copy, &began.agent_label);
-    lineage.filter(|_| is_same && !has_moved)
 }
 
 /// The newest of the cluster's `own` objects there, given with their sizes, if it leads to a state that the cluster

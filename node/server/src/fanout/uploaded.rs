@@ -1,15 +1,11 @@
 //! What destinations have of the lineage of a lost cluster, and whether a file from elsewhere is older.
 
-use std::sync::Arc;
-
-use seawall_destination::{DestinationError, NamedDestination};
 use seawall_proto::checksum::Checksum;
-use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Lineage, Txid};
 use seawall_proto::v1::{ClaimRequest, Head};
 
-use super::newer_state::readable;
-use crate::restore::{SourceObject, list_segments, time_of_state};
+use super::visible::Visible;
+use crate::restore::last_object;
 
 /// The states of a lineage at destinations. Encrypted ones only show txids: checksums are meaningless there.
 #[derive(Debug)]
@@ -24,25 +20,12 @@ pub(super) struct Uploaded {
 
 impl Uploaded {
     /// `None` if the destination has nothing of `lineage`.
-    ///
-    /// # Errors
-    /// It cannot be listed.
-    pub(super) async fn at(
-        named: &NamedDestination,
-        database: &DatabaseName,
-        lineage: Lineage,
-    ) -> Result<Option<Self>, DestinationError> {
-        let destination = &named.destination;
-        let mut segments = list_segments(&**destination, database).await?;
-        segments.retain(|(name, _)| name.lineage == lineage);
-        let Some(&(name, size)) = segments.iter().max_by_key(|(name, _)| name.last) else { return Ok(None) };
-        let mut commit_time_ms = None;
-        if let Some(source) = readable(named, database) {
-            let object = SourceObject::listed(&Arc::from(destination.url()), name, size);
-            commit_time_ms = time_of_state(&source, &object, name.last).await.ok().map(|time| time.0);
-        }
-        let all = segments.iter().map(|(name, _)| name.checksum_after).collect();
-        Ok(Some(Self { last: name.last, commit_time_ms, newest: name.checksum_after, all }))
+    pub(super) async fn at(visible: &Visible, lineage: Lineage) -> Option<Self> {
+        let last = last_object(&visible.listing, lineage)?;
+        let names = visible.listing.objects.iter().map(|object| object.name);
+        let all = names.filter(|name| name.lineage == lineage).map(|name| name.checksum_after).collect();
+        let commit_time_ms = visible.commit_time_ms(last).await;
+        Some(Self { last: last.name.last, commit_time_ms, newest: last.name.checksum_after, all })
     }
 
     /// What two destinations have together.

@@ -12,14 +12,34 @@ use super::source::SourceObject;
 /// The origins of lineages, as far as they are known.
 pub type Origins = BTreeMap<Lineage, v1::Origin>;
 
-/// Adds the origins at another destination. One that was behind names an earlier state of a lineage's parent, or an
-/// earlier ancestor.
+/// Adds the origins at another destination. One that was behind names an earlier state of a lineage's parent, an
+/// earlier ancestor, or an earlier handover.
 pub(crate) fn add_origins(known: &mut Origins, more: Origins) {
-    let rank = |origin: &v1::Origin| origin.parent.map(|parent| (parent.txid, origin.ancestor));
+    let rank =
+        |origin: &v1::Origin| (origin.parent.map(|parent| (parent.txid, origin.ancestor)), origin.handover_epoch);
     for (lineage, origin) in more {
         if known.get(&lineage).is_none_or(|known| rank(known) <= rank(&origin)) {
             known.insert(lineage, origin);
         }
+    }
+}
+
+/// Names the ancestors in the `origins` of one destination, which has segments of the lineages in `uploaded`. Those in
+/// `moved` were handed over to another copy.
+///
+/// A cluster may be lost before its first upload. The next lineage then continues the one before the gap, if that followed
+/// the very same file from beginning to end.
+pub(super) fn bridge_gaps(origins: &mut Origins, uploaded: &BTreeSet<Lineage>, moved: &BTreeSet<Lineage>) {
+    let ancestor_of = |lineage: Lineage, origin: &v1::Origin| {
+        let parent = origin.parent.filter(|parent| parent.txid == 0)?;
+        let earlier = uploaded.range(..lineage).next_back().filter(|earlier| earlier.0 < parent.lineage)?;
+        let began = origins.get(earlier).filter(|_| !moved.contains(earlier))?;
+        (origin.copy != 0 && (origin.copy, &origin.agent_label) == (began.copy, &began.agent_label))
+            .then_some(earlier.0)
+    };
+    let ancestors: Vec<_> = origins.iter().map(|(lineage, origin)| ancestor_of(*lineage, origin)).collect();
+    for (origin, ancestor) in origins.values_mut().zip(ancestors) {
+        origin.ancestor = ancestor.unwrap_or(0);
     }
 }
 
@@ -164,6 +184,26 @@ mod tests {
         let (gap, whole) = ([1, 3].map(Lineage), [1, 2, 3].map(Lineage));
         assert_eq!(line_of(Lineage(3), &gap, &skipping), gap);
         assert_eq!(line_of(Lineage(3), &whole, &skipping), whole);
+    }
+
+    #[test]
+    fn a_gap_is_bridged_only_by_a_lineage_that_followed_the_same_file_throughout() {
+        let ancestor = |uploaded: &[u64], moved: &[u64], (copy, label): (u64, &str)| {
+            let mut origins = origins(&[(1, 0), (2, 0), (5, 3)]);
+            for (lineage, copy, label) in [(1, 7, "one"), (2, 8, "two"), (5, copy, label)] {
+                let origin = origins.get_mut(&Lineage(lineage)).unwrap();
+                (origin.copy, origin.agent_label) = (copy, label.to_owned());
+            }
+            let [uploaded, moved] = [uploaded, moved].map(|all| all.iter().copied().map(Lineage).collect());
+            bridge_gaps(&mut origins, &uploaded, &moved);
+            origins[&Lineage(5)].ancestor
+        };
+        assert_eq!(ancestor(&[1, 5, 6], &[], (7, "one")), 1);
+        assert_eq!(ancestor(&[1, 5], &[1], (7, "one")), 0, "another copy had taken over");
+        assert_eq!(ancestor(&[1, 5], &[], (9, "one")), 0, "another file");
+        assert_eq!(ancestor(&[1, 5], &[], (7, "two")), 0, "a duplicate");
+        assert_eq!(ancestor(&[1, 2, 5], &[], (7, "one")), 0, "somebody else came in between");
+        assert_eq!(ancestor(&[1, 4, 5], &[], (7, "one")), 0, "somebody else came after the gap");
     }
 
     #[test]

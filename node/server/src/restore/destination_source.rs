@@ -1,6 +1,6 @@
 //! Restores from one destination.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +11,13 @@ use prost::Message;
 use seawall_destination::{Destination, DestinationError, ListedObject};
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
+use seawall_proto::handover::Handover;
 use seawall_proto::object_name::{ObjectName, lineage_of_origin, log_prefix, origin_name};
 use seawall_proto::position::{Lineage, Position};
 use seawall_proto::v1;
+use seawall_replica::state::MAX_LABEL_BYTES;
 
-use super::ancestry::Origins;
+use super::ancestry::{Origins, bridge_gaps};
 use super::source::{ByteStream, Listing, PartRead, RestoreSource, SearchScope, SourceError, SourceObject};
 
 /// The length of one ranged read where an object is streamed, in bytes.
@@ -94,26 +96,45 @@ pub(crate) async fn list_all(
     database: &DatabaseName,
     known: &Origins,
 ) -> Result<(Vec<(ObjectName, u64)>, Origins), DestinationError> {
-    let (mut segments, mut lineages) = (Vec::new(), BTreeSet::new());
+    let (mut segments, mut lineages, mut handovers) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     for (name, size) in list_names(destination, database).await? {
-        match name.parse() {
-            Ok(name) => segments.push((name, size)),
-            Err(_) => lineages.extend(lineage_of_origin(&name)),
+        if let Ok(name) = name.parse::<ObjectName>() {
+            segments.push((name, size));
+        } else {
+            lineages.extend(lineage_of_origin(&name));
+            handovers.extend(name.parse::<Handover>());
         }
     }
+    // The last of each lineage remains.
+    let handovers: &BTreeMap<Lineage, Handover> = &handovers.into_iter().map(|it| (it.lineage, it)).collect();
+    let read = |lineage| async move {
+        let mut origin = match known.get(&lineage) {
+            Some(origin) => origin.clone(),
+            None => origin_of(destination, database, lineage).await?,
+        };
+        if let Some(last) = handovers.get(&lineage).filter(|last| last.epoch.0 != origin.handover_epoch)
+            && let Some(label) = label_of_handover(destination, database, *last).await
+        {
+            (origin.handover_epoch, origin.handover_label) = (last.epoch.0, label);
+        }
+        Some((lineage, origin))
+    };
     // All of them, however many there are: a restore has to know which lineage continues which.
-    let (mut origins, mut unread) = (Origins::new(), Vec::new());
-    for lineage in lineages {
-        match known.get(&lineage) {
-            Some(origin) => _ = origins.insert(lineage, origin.clone()),
-            None => unread.push(lineage),
-        }
-    }
-    let read = |lineage| async move { Some((lineage, origin_of(destination, database, lineage).await?)) };
-    let read = stream::iter(unread).map(read).buffer_unordered(ORIGINS_AT_ONCE);
-    let read: Vec<_> = read.filter_map(|found| async { found }).collect().await;
-    origins.extend(read);
+    let read: Vec<_> = stream::iter(lineages).map(read).buffer_unordered(ORIGINS_AT_ONCE).collect().await;
+    let mut origins: Origins = read.into_iter().flatten().collect();
+    let uploaded = segments.iter().map(|(name, _)| name.lineage).collect();
+    bridge_gaps(&mut origins, &uploaded, &handovers.keys().copied().collect());
     Ok((segments, origins))
+}
+
+/// The label of the agent that `handover` leads to, safe to show in a terminal; `None` if it cannot be read.
+pub(crate) async fn label_of_handover(
+    destination: &dyn Destination,
+    database: &DatabaseName,
+    handover: Handover,
+) -> Option<String> {
+    let label = destination.read(&format!("{database}/{handover}"), 0, MAX_LABEL_BYTES as u64).await.ok()?;
+    Some(String::from_utf8_lossy(&label).replace(char::is_control, " "))
 }
 
 /// The origin of a lineage; `None` if it cannot be read.

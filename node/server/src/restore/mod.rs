@@ -38,7 +38,7 @@ pub use ancestry::{Fences, Origins};
 pub(crate) use chains::Chains;
 pub use cluster_source::ClusterSource;
 pub use destination_source::{DestinationSource, origin_of};
-pub(crate) use destination_source::{list_all, list_names, list_segments};
+pub(crate) use destination_source::{label_of_handover, list_all, list_names, list_segments};
 pub use error::RestoreError;
 pub use file_note::{is_known, note};
 pub use follow::follow;
@@ -71,8 +71,10 @@ pub fn show_time(time: UnixMillis) -> String {
     }
 }
 
-/// Says who began a lineage, for people. An imported one comes from no cluster.
+/// Says who began a lineage, and where it has moved since, for people. An imported one comes from no cluster.
 pub fn show_beginner(origin: &v1::Origin) -> String {
-    let v1::Origin { cluster, agent_label, .. } = origin;
-    if cluster.is_empty() { agent_label.clone() } else { format!("{agent_label} in cluster {cluster}") }
+    let v1::Origin { cluster, agent_label, handover_label, .. } = origin;
+    let beginner = if cluster.is_empty() { agent_label.clone() } else { format!("{agent_label} in cluster {cluster}") };
+    let has_moved = !handover_label.is_empty() && handover_label != agent_label;
+    if has_moved { format!("{beginner} (since moved to {handover_label})") } else { beginner }
 }
