@@ -392,6 +392,16 @@ pub const MUTANTS: &[Mutant] = &[
         "Damaged objects are found and replaced: a destination loses the newest state",
     ),
     mutant(
+        "lost-origin-not-replaced",
+        "A verification does not notice that the origin of its lineage is lost.",
+        "The cluster recovers once all faults have ended: the lineage looks like a fork for ever",
+    ),
+    mutant(
+        "other-cluster-not-reported",
+        "A verification says nothing about another cluster that uploads the same database.",
+        "Two clusters at the same place notice each other",
+    ),
+    mutant(
         "healing-from-a-damaged-source",
         "The replacement of a lost or damaged object is copied without being verified.",
         "Objects that a node creates at a destination are intact",

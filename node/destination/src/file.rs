@@ -54,6 +54,17 @@ pub struct FileDestination {
 /// Marks the directory of a destination, so that Seawall notices when it is missing or not mounted.
 const MARK: &str = ".seawall";
 
+/// Why the directory at `url` may be missing, although it was never used: the one above it does not exist. `None` for
+/// other kinds of destinations.
+pub async fn missing_above(url: &str) -> Option<String> {
+    let above = Path::new(url.strip_prefix("file://")?).parent().filter(|above| !above.as_os_str().is_empty())?;
+    match disk::exists(above).await {
+        Ok(true) => None,
+        Ok(false) => Some(format!("{} does not exist: mount it, or create it", above.display())),
+        Err(error) => Some(error.to_string()),
+    }
+}
+
 impl FileDestination {
     /// The destination in the directory `root`. The first object creates the directory.
     pub fn new(root: &Path) -> Self {

@@ -40,7 +40,7 @@ pub use config::{
     DestinationConfig, InvalidDestination, open, open_to_read, open_url, process_environment, resolve_file_url,
 };
 pub use encrypted::{AgreedKeys, EncryptedDestination, Pace, Sealed};
-pub use file::FileDestination;
+pub use file::{FileDestination, missing_above};
 pub use kind::{DestinationOption, KINDS, Kind, OptionValue};
 pub use options::{DestinationOptions, Secret};
 pub use retention::{Deletion, Retention};

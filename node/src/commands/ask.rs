@@ -1,12 +1,11 @@
 //! Asks the cluster and the destinations what they have, before an application starts.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::Duration;
 
 use futures::future::join_all;
-use seawall_host::time::Instant;
-use seawall_host::{disk, time};
+use seawall_destination::missing_above;
+use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::Lineage;
 use seawall_proto::v1::Origin;
@@ -46,7 +45,8 @@ pub(super) async fn ask<T>(
         for location in empty {
             let BackupLocation::Destination(destination) = location else { continue };
             if found.is_empty() {
-                silent.extend(missing_above(destination.url()).await);
+                let url = destination.url();
+                silent.extend(missing_above(url).await.map(|cause| format!("{url}: {cause}")));
             } else if destination.is_listing_free() {
                 destination.mark_used();
                 silent.extend(question(location).await.err());
@@ -80,16 +80,6 @@ pub(super) async fn ask<T>(
             has_warned = true;
         }
         time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// Why the directory at `url` may be missing, although it was never used: the one above it does not exist.
-async fn missing_above(url: &str) -> Option<String> {
-    let above = Path::new(url.strip_prefix("file://")?).parent().filter(|above| !above.as_os_str().is_empty())?;
-    match disk::exists(above).await {
-        Ok(true) => None,
-        Ok(false) => Some(format!("{url}: {} does not exist: mount it, or create it", above.display())),
-        Err(error) => Some(format!("{url}: {error}")),
     }
 }
 

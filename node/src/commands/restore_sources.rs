@@ -89,7 +89,8 @@ impl BackupLocation {
 
 /// That there are no databases at a place.
 pub(super) fn nothing_at(location: &str) -> String {
-    format!("no database found at {location}: check the URL, which must not end with the name of a database")
+    let mount = if location.starts_with("file://") { "see that it is mounted, and " } else { "" };
+    format!("no database found at {location}: {mount}check the URL, which must not end with the name of a database")
 }
 
 /// The cluster of a node's configuration, its directories, and its other destinations, in this order.

@@ -11,7 +11,7 @@ use seawall_host::time::{self, Instant};
 use seawall_node::destination::FileDestination;
 use seawall_node::node::NodeSizes;
 use seawall_node::restore::{DestinationSource, Outcome, RestoreOptions, Silent, restore};
-use seawall_proto::object_name::{Level, ObjectName};
+use seawall_proto::object_name::{Level, ObjectName, origin_name};
 use seawall_proto::position::{Lineage, Txid};
 use seawall_proto::v1;
 use testkit::history::History;
@@ -310,4 +310,15 @@ async fn another_cluster_that_goes_on_at_the_same_place_is_noticed() {
     let status = cluster.wait(0, |status| found(status, "a").problems > 0).await;
     assert!(found(&status, "a").text.contains("another cluster has also uploaded"), "{:?}", found(&status, "a"));
     assert_eq!(found(&status, "b").problems, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_origin_is_replaced() {
+    let cluster = Cluster::start(&destinations(""), NodeSizes::default()).await;
+    ship_in_steps(&cluster, &History::random(10, 7), 0, 10).await;
+    let lineage = objects(&cluster, "a").keys().next().unwrap().parse::<ObjectName>().unwrap().lineage;
+    let origin = path(&cluster, "a", &origin_name(lineage));
+    let before = fs::read(&origin).unwrap();
+    fs::remove_file(&origin).unwrap();
+    until("the origin is back", || fs::read(&origin).is_ok_and(|now| now == before)).await;
 }

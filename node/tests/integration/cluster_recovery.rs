@@ -149,6 +149,43 @@ fn a_node_that_is_behind_the_destinations_goes_on_past_them() {
 }
 
 #[test]
+fn the_older_state_of_a_recovered_node_does_not_become_the_newest_at_destinations() {
+    let (mut cluster, database) = Cluster::shipping("");
+    application::write(&database, SEED, Some(5));
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.kill_node(0);
+    application::write(&database, SEED, Some(5));
+    let last = cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.take_agent().kill();
+    cluster.kill_node(1);
+    cluster.kill_node(2);
+    stdout(&recover(&cluster, 0, &["--yes"]));
+    cluster.start_node_again(0);
+    let node = cluster.address(0);
+    wait_for("the status says why nothing is uploaded", TIMEOUT, || {
+        let status = seawall(["status", "--cluster", &node]);
+        String::from_utf8_lossy(&status.stdout).contains(&format!("it has txid {last}, which the cluster lost"))
+    });
+    let older =
+        seawall(["restore", "-o", cluster.path("older.db").to_str().unwrap(), &format!("seawall://{node}/app")]);
+    assert!(String::from_utf8_lossy(&older.stderr).contains("but destination one has them"), "{older:?}");
+
+    // The database's file is lost too.
+    let restored = cluster.restore(&format!("file://{}/app", cluster.path("one").display()), &[]).unwrap();
+    assert_eq!(application::read_commits(&restored), 10);
+    cluster.move_database(restored.clone());
+    cluster.start_agent();
+    compare(&cluster, &restored);
+
+    // A node that is still to be added shows the databases too.
+    fs::remove_dir_all(cluster.path("n2")).unwrap();
+    cluster.start_node_again(1);
+    wait_for("the list of databases", TIMEOUT, || {
+        String::from_utf8_lossy(&seawall(["databases", "--cluster", &cluster.address(1)]).stdout).contains("\napp ")
+    });
+}
+
+#[test]
 fn a_recovery_names_databases_that_its_node_has_never_heard_of() {
     let (mut cluster, _) = Cluster::shipping("");
     cluster.sync_until_done("app", "all", TIMEOUT);

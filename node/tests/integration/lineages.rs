@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::support::application::{self, Contents};
 use crate::support::encryption::IDENTITY;
-use crate::support::{Cluster, seawall, stdout};
+use crate::support::{Cluster, seawall, stdout, wait_for};
 
 pub const SEED: u64 = 31;
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -137,4 +137,45 @@ fn a_cluster_that_shares_a_place_is_not_taken_for_a_successor() {
     Contents::read(&restored)
         .unwrap()
         .assert_equals(&Contents::after(SEED, application::read_commits(&database)), &node);
+}
+
+#[test]
+fn two_clusters_at_an_encrypted_destination_notice_each_other() {
+    let shared = tempfile::tempdir().unwrap();
+    let mut both = [(); 2].map(|()| Cluster::new(1, ""));
+    let databases = both.each_mut().map(|cluster| {
+        // So the objects are listed every three seconds, but verified only once in this test.
+        cluster.replace_destination("name: one,", "name: one, verify-interval: 5m,");
+        std::os::unix::fs::symlink(shared.path(), cluster.path("one")).unwrap();
+        cluster.encrypt_destinations();
+        cluster.ship()
+    });
+    wait_for("both report the other", TIMEOUT, || {
+        for (cluster, database) in both.iter().zip(&databases) {
+            application::write(database, SEED, Some(1));
+            cluster.sync_until_done("app", "all", TIMEOUT);
+        }
+        both.iter().all(|cluster| cluster.log_of("node1").contains("another cluster has also uploaded"))
+    });
+}
+
+#[test]
+fn a_new_cluster_does_not_continue_in_a_directory_that_is_not_mounted() {
+    let mut cluster = Cluster::new(1, "");
+    cluster.replace_destination("/one\"", "/mount/seawall/one\"");
+    let database = cluster.ship();
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.take_agent().kill();
+    cluster.lose_nodes();
+    let (mounted, away) = (cluster.path("mount/seawall"), cluster.path("away"));
+    fs::rename(&mounted, &away).unwrap();
+    application::write(&database, SEED, Some(5));
+    cluster.start_nodes();
+    cluster.start_agent();
+    wait_for("the warning", TIMEOUT, || cluster.log_of("node1").contains("does not exist: mount it"));
+    assert!(!mounted.exists());
+    fs::rename(&away, &mounted).unwrap();
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    let restored = cluster.restore(&format!("file://{}/one/app", mounted.display()), &[]).unwrap();
+    assert_eq!(application::read_commits(&restored), 5);
 }

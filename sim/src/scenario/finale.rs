@@ -8,7 +8,7 @@ use std::time::Duration;
 use seawall_host::net::ChannelOptions;
 use seawall_host::time::{self, UnixMillis};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::object_name::{Level, ObjectName};
+use seawall_proto::object_name::{Level, ObjectName, origin_name};
 use seawall_proto::position::{Lineage, Position, Txid};
 use seawall_server::restore::{ClusterSource, DestinationSource, RestoreSource, When};
 
@@ -197,6 +197,9 @@ pub(super) async fn destinations_mend(stage: &Stage) {
                 let whole = whole_objects(bucket, &name);
                 let at = |error: String| format!("`{name}` at {}: {error}", bucket.name());
                 watermark::check(whole.iter().copied(), promised.0, promised.1).map_err(at)?;
+                if promised.1 > Txid::NONE && bucket.peek(&format!("{name}/{}", origin_name(promised.0))).is_none() {
+                    return Err(at("its origin is still lost".to_owned()));
+                }
                 let said = view.verifications.get(bucket.name());
                 let said = said.ok_or_else(|| at("it was never verified".to_owned()))?;
                 if said.problems > 0 || said.lost_transactions > 0 {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use seawall_host::time;
+use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::Lineage;
 use seawall_server::restore::When;
 
@@ -19,6 +20,8 @@ use crate::world;
 
 /// After this time, a cluster has recorded at the destinations that it has started.
 const KNOWN: Duration = Duration::from_secs(1);
+/// Each cluster reports the other within this time, which is enough for several verifications.
+const NOTICED: Duration = Duration::from_secs(120);
 
 /// Plays both clusters, from the loss of the previous one to the final comparison.
 pub(super) async fn live(lost: Arc<Stage>, mut legacy: Legacy, directory: Arc<TemporaryDirectory>) {
@@ -57,13 +60,30 @@ pub(super) async fn live(lost: Arc<Stage>, mut legacy: Legacy, directory: Arc<Te
         legacy.take(stage);
     }
     legacy.is_there(&lost).await;
+    let mut forked = Vec::new();
     for host in &lost.hosts {
         for source in host.application.sources() {
             if let Some(newest) = legacy.newest_two(source.name()) {
                 is_forked(&lost, source, newest).await;
+                forked.push(source.name());
             }
         }
     }
+    for stage in &both {
+        finale::within(NOTICED, || forked.iter().try_for_each(|name| has_noticed(stage, name))).await;
+    }
+}
+
+/// Checks that a cluster reports the other one, at every destination.
+fn has_noticed(stage: &Stage, name: &DatabaseName) -> Result<(), String> {
+    let leader = stage.cluster.leader().and_then(|index| stage.cluster.nodes()[index].node()).ok_or("no node leads")?;
+    let view = leader.replica().database(name).ok_or("a database has disappeared")?;
+    for bucket in stage.cluster.buckets() {
+        if !view.verifications.get(bucket.name()).is_some_and(|said| said.text.contains("another cluster")) {
+            return Err(format!("a cluster has not noticed that another one uploads `{name}` to {}", bucket.name()));
+        }
+    }
+    Ok(())
 }
 
 /// Checks that every destination reports two histories for a database.

@@ -130,7 +130,10 @@ impl S3Options {
         }
         Ok(Self {
             url: settings.shown(),
-            bucket: bucket(&url, "access-key-id and secret-access-key")?,
+            bucket: bucket(
+                &url,
+                "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or access-key-id and secret-access-key in a configuration",
+            )?,
             prefix: prefix(&url),
             path_style: settings.flag(&PATH_STYLE).unwrap_or(endpoint.is_some()),
             endpoint,

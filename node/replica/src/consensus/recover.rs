@@ -257,16 +257,24 @@ impl Survivor {
     }
 
     /// A txid must never name two states, not even at a destination that is ahead of this node. So empty transactions
-    /// lead past what the destination has. It then gets everything since as one object, which spans them.
+    /// lead past what the destination has. Once an agent is back, it gets everything since as one object, which spans
+    /// them.
     fn continue_after(&self, taken: &[Taken]) -> Result<Vec<(v1::Command, Bytes)>, RecoverError> {
+        // A database that was never shipped has no state to continue from.
+        let is_ahead = |one: &&Taken| {
+            self.state.databases().get(&one.database).is_some_and(|it| (1..one.last.0).contains(&it.head.txid))
+        };
         let mut furthest: BTreeMap<&DatabaseName, &Taken> = BTreeMap::new();
-        let (mut commands, mut all) = (Vec::new(), 0);
-        for one in taken {
-            let Some(database) = self.state.databases().get(&one.database) else { continue };
-            // A database that was never shipped has no state to continue from.
-            if one.last.0 <= database.head.txid || database.head.txid == 0 {
-                continue;
+        for one in taken.iter().filter(is_ahead) {
+            let before = furthest.entry(&one.database).or_insert(one);
+            if one.last > before.last {
+                *before = one;
             }
+        }
+        let (mut commands, mut all) = (Vec::new(), 0);
+        for one in taken.iter().filter(is_ahead) {
+            let Some(database) = self.state.databases().get(&one.database) else { continue };
+            let head = furthest[&one.database].last.next().0;
             let known = database.destinations.get(&one.destination);
             let known = known.filter(|known| known.lineage == database.head.lineage);
             let detached = v1::DestinationProgress {
@@ -275,15 +283,12 @@ impl Survivor {
                 lineage: database.head.lineage,
                 watermark: known.map_or(0, |known| known.watermark),
                 detached: true,
+                ahead: Some(v1::Ahead { txid: one.last.0, head, epoch: database.epoch.0 }),
                 ..v1::DestinationProgress::default()
             };
             let progress = v1::ProgressCommand { destinations: vec![detached], ..v1::ProgressCommand::default() };
             let command = v1::Command { command: Some(v1::command::Command::Progress(progress)) };
             commands.push((command, Bytes::new()));
-            let before = furthest.entry(&one.database).or_insert(one);
-            if one.last > before.last {
-                *before = one;
-            }
         }
         for (name, one) in furthest {
             let Some(database) = self.state.databases().get(name) else { continue };

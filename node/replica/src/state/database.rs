@@ -256,6 +256,7 @@ impl DatabaseState {
                 known.url_checksum = news.url_checksum;
             }
             known.detached = (known.detached && news.watermark <= known.watermark) || news.detached;
+            known.ahead = news.ahead.or(known.ahead).filter(|_| known.detached);
             known.watermark = known.watermark.max(news.watermark);
             known.level_one = newer(known.level_one, news.level_one);
             known.level_two = newer(known.level_two, news.level_two);

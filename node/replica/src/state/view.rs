@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use seawall_proto::position::{Epoch, Lineage};
+use seawall_proto::position::{Epoch, Lineage, Txid};
 use seawall_proto::v1;
 
 use super::ages::Ages;
@@ -47,6 +47,13 @@ impl DatabaseView {
     /// lineage.
     pub fn is_own(&self, lineage: Lineage) -> bool {
         lineage.0 == self.head.lineage
+    }
+
+    /// The last txid at `destination`, if that is newer than anything that the cluster has: it was recovered from a node
+    /// that was behind, and no agent has come back since.
+    pub fn ahead_at(&self, destination: &str) -> Option<Txid> {
+        let ahead = self.destinations.get(destination)?.ahead?;
+        ((ahead.head, ahead.epoch) == (self.head.txid, self.epoch.0)).then_some(Txid(ahead.txid))
     }
 }
 

@@ -49,6 +49,7 @@ pub use inherited::Inherited;
 pub use log::{CommittedLog, LogChanges, Pin};
 pub use newer_state::{has_gone_on, newer_copy};
 pub use options::FanoutOptions;
+pub(crate) use origin::{origin_among, store_origin};
 pub(crate) use place::place_of;
 pub use registry::FanoutHandle;
 pub use retention::{expired, wanted};

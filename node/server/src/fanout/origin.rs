@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use seawall_destination::{Destination, DestinationError, NamedDestination, Sealed};
+use seawall_destination::{Creation, Destination, DestinationError, NamedDestination, Sealed, missing_above};
 use seawall_host::probe::mutant;
 use seawall_host::random;
 use seawall_proto::checksum::Checksum;
@@ -71,6 +71,13 @@ pub(super) async fn record_origin(
     let Some(view) = log.database(database) else { return Ok(Introduction::default()) };
     let lineage = Lineage(view.head.lineage);
     let destination = &*named.destination;
+    // An earlier cluster may have used a directory that is not mounted now.
+    if view.origin.parent.is_some()
+        && let Some(cause) = missing_above(destination.url()).await
+    {
+        let (destination, action) = (destination.url().to_owned(), format!("continue {database}"));
+        return Err(DestinationError::Unavailable { destination, action, cause }.into());
+    }
     let fence_status = if options.fences {
         let own = fence_of(destination, (log.cluster_uuid(), options.place), &view.agent_label);
         let is_restored = view.origin.parent.is_some_and(|parent| parent.fenced);
@@ -116,18 +123,40 @@ pub(super) async fn record_origin(
             newest: newest.to_string(),
         });
     }
-    let begins_with = log.segments(database, lineage, Txid::NONE, 1).first().map(|record| record.checksum_after);
     let others: Vec<ObjectName> = others.into_iter().map(|(name, _)| name).collect();
-    let parent = parent(view.origin.parent, begins_with, &others).filter(|_| !mutant("parent-not-named"));
-    if is_new && parent.is_none() {
+    let fence = fence_status.as_ref().map_or(0, FenceStatus::own);
+    let origin = v1::Origin { fence, ..origin_among(&**log, database, &view, &others) };
+    if is_new && origin.parent.is_none() {
         warn_of_namesake(destination, database, &others, &view.origin).await;
     }
-    let name = format!("{database}/{}", origin_name(lineage));
-    let fence = fence_status.as_ref().map_or(0, FenceStatus::own);
-    let origin = v1::Origin { parent, fence, cluster_uuid: log.cluster_uuid(), ..view.origin };
-    // If it exists already, an earlier leader created it.
-    destination.create(&name, vec![Bytes::from(origin.encode_to_vec())]).await?;
+    store_origin(destination, database, lineage, &origin).await?;
     Ok(Introduction { fence_status, is_useless, hashed_bytes, copy })
+}
+
+/// The origin of the database's lineage, for a destination that has these objects of `others`.
+pub(crate) fn origin_among(
+    log: &dyn CommittedLog,
+    database: &DatabaseName,
+    view: &DatabaseView,
+    others: &[ObjectName],
+) -> v1::Origin {
+    let first = log.segments(database, Lineage(view.head.lineage), Txid::NONE, 1).pop();
+    let begins_with = first.filter(|record| record.first == Txid(1)).map(|record| record.checksum_after);
+    let parent = parent(view.origin.parent, begins_with, others).filter(|_| !mutant("parent-not-named"));
+    v1::Origin { parent, cluster_uuid: log.cluster_uuid(), ..view.origin.clone() }
+}
+
+/// Stores the origin of `lineage`, unless an earlier leader has.
+///
+/// # Errors
+/// The destination's.
+pub(crate) async fn store_origin(
+    destination: &dyn Destination,
+    database: &DatabaseName,
+    lineage: Lineage,
+    origin: &v1::Origin,
+) -> Result<Creation, DestinationError> {
+    destination.create(&format!("{database}/{}", origin_name(lineage)), vec![Bytes::from(origin.encode_to_vec())]).await
 }
 
 /// Warns if the newest of `others` there is the history of another file than the one that `began` now. Two databases may

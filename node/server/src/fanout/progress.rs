@@ -68,6 +68,7 @@ impl Reporter {
             bytes_since_snapshot: progress.bytes_since_snapshot,
             snapshot_time_ms: progress.snapshot_time.0,
             detached: false,
+            ahead: None,
             level_one: Some(progress.marks.one.into()),
             level_two: Some(progress.marks.two.into()),
             floors: Vec::new(),

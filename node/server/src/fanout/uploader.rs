@@ -81,6 +81,9 @@ impl Uploader {
                 self.wait(None).await;
                 continue;
             }
+            if self.waited_for_agent().await {
+                continue;
+            }
             // Record a new lineage's origin as soon as possible: it does not continue what others upload from now on.
             if self.is_unknown() && self.has_begun() && !self.uploads.is_failing() {
                 self.record_origin().await;

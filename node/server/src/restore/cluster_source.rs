@@ -155,6 +155,12 @@ impl ClusterSource {
                 listing.head_is_stale = answer.stale;
             }
         }
+        listing.warnings.extend(answer.ahead.iter().map(|(destination, txid)| {
+            format!(
+                "the cluster lost the last commits in its recovery, but destination {destination} has them, up to txid \
+                 {txid}: for the newest state, restore from its URL alone"
+            )
+        }));
         let origins = answer.origins.iter().map(|(lineage, origin)| (Lineage(*lineage), origin.clone()));
         listing.origins.extend(origins);
         let known: BTreeSet<(String, String)> =

@@ -112,7 +112,7 @@ impl<'a> Search<'a> {
             return Err(RestoreError::Forked { origin, lineages, newest: *newest });
         }
         for tail in fork::discarded_commits(&self.listing, self.options.when) {
-            self.warn_once(format!("not restored, because another machine took over without these commits: {tail}"));
+            self.warn_once(format!("left out, because another machine took over without these commits: {tail}"));
         }
         Ok(())
     }

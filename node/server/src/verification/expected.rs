@@ -2,6 +2,8 @@
 
 use seawall_proto::object_name::{Level, ObjectName};
 use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::v1;
+use seawall_replica::state::DatabaseView;
 
 /// What a destination should have of one database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +18,26 @@ pub(super) struct Expected {
     pub(super) first: Txid,
     /// Transactions below this txid may have been deleted; 0 if none may.
     pub(super) floor: Txid,
+}
+
+impl Expected {
+    /// What should be at the destination `name`.
+    pub(super) fn at(view: &DatabaseView, name: &str) -> Self {
+        let lineage = Lineage(view.head.lineage);
+        // There may be objects before the cluster has recorded an upload, and one of them may be in the way of the first
+        // one.
+        let progress = view.destinations.get(name).filter(|progress| progress.lineage == lineage.0);
+        let promised = |number: fn(&v1::DestinationProgress) -> u64| Txid(progress.map_or(0, number));
+        let floor = progress.and_then(|progress| progress.floors.iter().find(|floors| floors.lineage == lineage.0));
+        let known = view.verifications.get(name).filter(|known| known.lineage == lineage.0);
+        Self {
+            lineage,
+            watermark: promised(|progress| progress.watermark),
+            snapshot: promised(|progress| progress.snapshot),
+            first: Txid(known.map_or(0, |known| known.first_txid)),
+            floor: Txid(floor.map_or(0, |floors| floors.level_zero)),
+        }
+    }
 }
 
 /// Transactions that are missing in level 0.
@@ -43,6 +65,8 @@ pub(super) struct Lost {
     pub(super) snapshot: bool,
     /// Whether the state of another lineage that this one begins with is missing, and no snapshot replaces it.
     pub(super) base: bool,
+    /// Whether the origin of the lineage is missing.
+    pub(super) origin: bool,
     /// The newest transaction that is there, if the cluster itself has lost it; otherwise 0.
     pub(super) by_cluster: Txid,
 }

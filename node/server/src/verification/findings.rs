@@ -1,5 +1,7 @@
 //! Collects what one verification finds.
 
+use std::fmt::Display;
+
 use metrics::counter;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::ObjectName;
@@ -67,7 +69,7 @@ impl Findings {
     }
 
     /// Records that an object was replaced.
-    pub(super) fn healed(&mut self, name: &ObjectName, kind: Kind, from: &str) {
+    pub(super) fn healed(&mut self, name: &dyn Display, kind: Kind, from: &str) {
         let (database, destination) = (&self.database, &self.destination);
         tracing::warn!(%database, destination, object = %name, from, "replaced a {} object", kind.as_str());
         let labels = [

@@ -23,9 +23,10 @@ use seawall_replica::store::image::ImageStore;
 use super::context::{Context, PacedDestination, RequestSnapshot};
 use super::expected::Lost;
 use super::integrity;
+use super::look::Look;
 use super::pace::Pace;
 use super::schedule::{self, Known};
-use super::visit::{Memory, VerifyError, missing, verify};
+use super::visit::{Memory, VerifyError, verify};
 use crate::failures::Failures;
 use crate::fanout::Destinations;
 
@@ -39,6 +40,10 @@ const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// … but spend at most one part in this many of the time on that.
 const CHECK_SHARE: u32 = 100;
+/// Where listing costs money: this many times in an interval, but not more often than this, and only databases that have
+/// changed.
+const PAID_CHECKS: u32 = 24;
+const MIN_PAID_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How often to propose a result. After that, the next verification brings a new one.
 const PROPOSALS: u32 = 3;
 const PROPOSAL_PAUSE: Duration = Duration::from_secs(1);
@@ -109,6 +114,8 @@ async fn supervise(mut context: Arc<Context>, destinations: Destinations) {
 struct Turn {
     /// What was missing when the destination was last listed; `None` if that failed.
     missing: Option<Lost>,
+    /// The database's last transaction at that time.
+    looked_at: Txid,
     failures: u32,
     memory: Memory,
 }
@@ -123,7 +130,7 @@ struct Rounds {
     turns: BTreeMap<DatabaseName, Turn>,
     /// When they are verified next.
     due: DueQueue<DatabaseName>,
-    /// When to list the destination for them next, if listing costs nothing.
+    /// When to list the destination for them next.
     looks: DueQueue<DatabaseName>,
     /// Verifications that the destination did not allow.
     unreadable: Failures,
@@ -166,30 +173,48 @@ impl Rounds {
             let last = view.verifications.get(name).map(|last| UnixMillis(last.time_ms));
             let known = Known { last, wall_clock: UnixMillis::now() };
             self.due.set(&database, Some(schedule::first(Instant::now(), self.interval, known, share())));
-            self.looks.set(&database, Some(Instant::now()));
+            let first_look = if self.is_listing_free() { Duration::ZERO } else { self.look_interval() };
+            self.looks.set(&database, Some(Instant::now() + first_look));
             let (missing, memory) = (Some(Lost::default()), Memory::default());
-            self.turns.insert(database, Turn { missing, failures: 0, memory });
+            self.turns.insert(database, Turn { missing, looked_at: Txid(view.head.txid), failures: 0, memory });
         }
     }
 
-    /// If listing costs nothing, lists the objects between verifications, so that deleted ones are replaced soon and a
-    /// missing directory is noticed.
-    async fn look(&mut self) {
-        if !self.context.destinations[self.number].named.destination.is_listing_free() {
-            return;
+    fn is_listing_free(&self) -> bool {
+        self.context.destinations[self.number].named.destination.is_listing_free()
+    }
+
+    fn look_interval(&self) -> Duration {
+        if self.is_listing_free() {
+            (self.interval / 100).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL)
+        } else {
+            (self.interval / PAID_CHECKS).max(MIN_PAID_CHECK_INTERVAL)
         }
-        let pause = (self.interval / 100).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
+    }
+
+    /// Lists the objects between verifications, so that deleted ones are replaced soon, and a missing directory or
+    /// another cluster is noticed.
+    async fn look(&mut self) {
+        let (pause, is_free) = (self.look_interval(), self.is_listing_free());
         // All databases share the time for listing.
         let share = CHECK_SHARE.saturating_mul(u32::try_from(self.turns.len()).unwrap_or(u32::MAX));
         for database in self.looks.take_due(Instant::now()) {
             let Some(turn) = self.turns.get_mut(&database) else { continue };
-            let begun = Instant::now();
-            let missing = missing(&self.context, &database, self.number).await;
+            let (look, begun) =
+                (Look { context: &self.context, database: &database, number: self.number }, Instant::now());
+            let head = look.head();
+            if std::mem::replace(&mut turn.looked_at, head) == head && !is_free {
+                self.looks.set(&database, Some(begun + pause));
+                continue;
+            }
+            let seen = look.take(&mut turn.memory.rivals).await;
             let now = Instant::now();
             self.looks.set(&database, Some(now + pause.max((now - begun).saturating_mul(share))));
+            let is_news = seen.as_ref().and_then(|seen| seen.has_rival).is_some_and(|it| it != turn.memory.has_rival);
+            let missing = seen.map(|seen| seen.lost);
             // An object that nobody can replace is missing each time.
             let was_behind = turn.missing.as_ref().is_some_and(|before| before.by_cluster > Txid::NONE);
-            if missing != turn.missing && (was_behind || missing != Some(Lost::default())) {
+            if is_news || missing != turn.missing && (was_behind || missing != Some(Lost::default())) {
                 self.due.set(&database, Some(now));
             }
             turn.missing = missing;

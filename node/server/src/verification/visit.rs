@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use seawall_host::probe::sometimes;
-use seawall_host::{random, time};
+use seawall_host::random;
+use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::{Level, ObjectName};
 use seawall_proto::position::{Lineage, Txid};
@@ -15,16 +16,18 @@ use seawall_proto::v1;
 use seawall_replica::state::{DatabaseView, is_below};
 
 use super::context::Context;
-use super::expected::{Expected, Lost, first_transaction, lost, lost_by_cluster};
+use super::expected::{Expected, first_transaction, lost, lost_by_cluster};
 use super::findings::Findings;
 use super::integrity;
+use super::look::Look;
 use super::pace::PacedSource;
 use super::proof::ProveError;
 use super::repairer::{Kind, Repairer};
+use super::rivals::Rivals;
 use crate::restore::plan::{self, Goal, Plan};
 use crate::restore::{
-    ChainFault, DestinationSource, FaultCause, Listing, RestoreSource, SearchScope, SourceError, SourceObject, When,
-    borrowed, competing_lineages, leads_nowhere, list_segments, prove_chain,
+    ChainFault, DestinationSource, FaultCause, Listing, RestoreSource, SearchScope, SourceError, SourceObject,
+    borrowed, prove_chain,
 };
 
 /// Earlier states to prove besides the newest one.
@@ -43,6 +46,9 @@ pub(super) struct Memory {
     proven: BTreeSet<String>,
     /// Objects that are damaged and could not be replaced.
     damaged: Vec<ObjectName>,
+    pub(super) rivals: Rivals,
+    /// Whether the last verification reported another cluster.
+    pub(super) has_rival: bool,
 }
 
 /// Why a verification failed.
@@ -62,44 +68,8 @@ impl From<SourceError> for VerifyError {
     }
 }
 
-/// What should be at the destination `name`.
-fn expected(view: &DatabaseView, name: &str) -> Expected {
-    let lineage = Lineage(view.head.lineage);
-    // There may be objects before the cluster has recorded an upload, and one of them may be in the way of the first
-    // one.
-    let progress = view.destinations.get(name).filter(|progress| progress.lineage == lineage.0);
-    let promised = |number: fn(&v1::DestinationProgress) -> u64| Txid(progress.map_or(0, number));
-    let floor = progress.and_then(|progress| progress.floors.iter().find(|floors| floors.lineage == lineage.0));
-    let known = view.verifications.get(name).filter(|known| known.lineage == lineage.0);
-    Expected {
-        lineage,
-        watermark: promised(|progress| progress.watermark),
-        snapshot: promised(|progress| progress.snapshot),
-        first: Txid(known.map_or(0, |known| known.first_txid)),
-        floor: Txid(floor.map_or(0, |floors| floors.level_zero)),
-    }
-}
-
-/// What is missing at the destination with this number, according to its listing; `None` if it cannot be listed.
-pub(super) async fn missing(context: &Context, database: &DatabaseName, number: usize) -> Option<Lost> {
-    let named = &context.destinations[number].named;
-    let Some(view) = context.replica.database(database) else { return Some(Lost::default()) };
-    let listed = list_segments(&*named.destination, database).await.ok()?;
-    let names: Vec<ObjectName> = listed.iter().map(|(name, _)| *name).collect();
-    let expected = expected(&view, &named.name);
-    let by_cluster = lost_by_cluster(&names, expected.lineage, head(context, database));
-    let base = names.iter().any(|name| name.lineage == expected.lineage && name.base.is_some())
-        && leads_nowhere(&listed, expected.lineage);
-    Some(Lost { base, by_cluster, ..lost(&names, &expected) })
-}
-
-/// The newest transaction that the cluster has.
-fn head(context: &Context, database: &DatabaseName) -> Txid {
-    Txid(context.replica.database(database).map_or(u64::MAX, |view| view.head.txid))
-}
-
-/// Verifies a database at the destination with this number, and repairs what it can; `None` if the database no longer
-/// exists.
+/// Verifies a database at the destination with this number, and repairs what it can; `None` if there is nothing to
+/// verify.
 pub(super) async fn verify(
     context: &Context,
     database: &DatabaseName,
@@ -108,7 +78,11 @@ pub(super) async fn verify(
 ) -> Result<Option<v1::VerificationResult>, VerifyError> {
     let named = &context.destinations[number].named;
     let Some(view) = context.replica.database(database) else { return Ok(None) };
-    let expected = expected(&view, &named.name);
+    // What it has beyond the watermark is not the cluster's to judge, and may be the only copy.
+    if view.ahead_at(&named.name).is_some() {
+        return Ok(None);
+    }
+    let expected = Expected::at(&view, &named.name);
     let lineage = expected.lineage;
     let before = view.verifications.get(&named.name);
     let known = before.filter(|before| before.lineage == lineage.0);
@@ -178,19 +152,19 @@ struct Visit<'a> {
 impl Visit<'_> {
     async fn run(&mut self, memory: &mut Memory, known_lost: u64) -> Result<(), VerifyError> {
         let listing = self.source.list(SearchScope::Wide).await?;
-        // Objects say which lineage continues which, and nodes cannot read encrypted ones.
-        let is_readable = self.context.destinations[self.number].named.destination.encryption().is_none();
-        let competing_lineages =
-            if is_readable { competing_lineages(self.source, &listing, When::Newest).await } else { Vec::new() };
-        if !competing_lineages.is_empty() {
-            self.findings.problem(format!(
-                "another cluster has also uploaded this database here, or still does: restores from here need \
-                --lineage until the wrong history is deleted (`seawall history` shows whether another one needs it): {}",
-                competing_lineages.join(", ")
-            ));
+        let (look, lineage) =
+            (Look { context: self.context, database: self.database, number: self.number }, self.expected.lineage);
+        let names: Vec<ObjectName> = listing.objects.iter().map(|object| object.name).collect();
+        memory.rivals.observe(&names, lineage, Instant::now());
+        let listing =
+            if listing.origins.contains_key(&lineage) { listing } else { self.replace_origin(listing).await? };
+        let rivalry = look.rivalry(self.source, &listing, self.view, &memory.rivals).await;
+        memory.has_rival = rivalry.is_some();
+        if let Some(rivalry) = rivalry {
+            self.findings.problem(rivalry);
         }
         self.take(listing);
-        let head = head(self.context, self.database);
+        let head = look.head();
         let newest = lost_by_cluster(&self.names(), self.expected.lineage, head);
         if newest > Txid::NONE {
             self.findings.problem(format!(

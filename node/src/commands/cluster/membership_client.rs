@@ -57,7 +57,9 @@ impl MembershipClient {
                 self.nodes.retain(|node| {
                     let is_foreign = which.is_foreign(node, &cluster);
                     if is_foreign {
-                        eprintln!("seawall: ignoring {node}: it has started a cluster of its own");
+                        eprintln!(
+                            "seawall: ignoring {node}: it has started a cluster of its own, or missed a recovery"
+                        );
                     }
                     !is_foreign
                 });

@@ -317,7 +317,7 @@ fn show(
     print(
         "\nThe cluster continues from what THIS NODE has. Commits that other nodes acknowledged after that may be \
          missing: agents ship them again from the database files. If a database file is lost too, restore it before \
-         its agent starts, from the place in the column NEWEST AT; from a destination, use `--txid`.",
+         its agent starts, from the place in the column NEWEST AT.",
     )
 }
 

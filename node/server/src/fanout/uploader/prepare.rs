@@ -19,8 +19,27 @@ const FENCE_AGE: Duration = Duration::from_secs(2);
 /// How long a machine that has moved waits before its first upload. If there is a copy at the old place, this is enough
 /// for the upload that it may just have begun, after which it notices the new fence.
 const MOVING_TIME: Duration = Duration::from_secs(4);
+/// How often to look whether an agent has come back after a recovery. A commit or a `sync` is noticed at once.
+const AGENT_POLL: Duration = Duration::from_secs(2);
 
 impl Uploader {
+    /// Waits for as long as the destination has a newer state than the recovered cluster, and says whether it had. An
+    /// upload would make the older state the newest there too, and the database's file may be lost.
+    pub(super) async fn waited_for_agent(&self) -> bool {
+        let target = &self.context.target;
+        let ahead = || self.context.log.database(&target.database)?.ahead_at(&target.destination);
+        let Some(txid) = ahead() else { return false };
+        target.state().window_error = Some(format!(
+            "it has txid {txid}, which the cluster lost in its recovery: uploads wait for the database's agent. If the \
+             file is lost too, restore it from this destination"
+        ));
+        while ahead().is_some() {
+            self.wait(Some(Instant::now() + AGENT_POLL)).await;
+        }
+        target.state().window_error = None;
+        true
+    }
+
     /// Whether a copy of this machine was started elsewhere. Looks only if nobody has looked for a while.
     pub(super) async fn is_replaced(&mut self) -> bool {
         let RecordedOrigin { lineage, fence, fence_seen, .. } = self.recorded_origin;

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use seawall_destination::{Creation, DestinationError};
+use seawall_host::probe::mutant;
 use seawall_host::time;
-use seawall_proto::object_name::{Level, ObjectName};
+use seawall_proto::object_name::{Level, ObjectName, origin_name};
 use seawall_proto::position::{Lineage, Txid};
 use seawall_replica::state::SegmentRecord;
 
@@ -12,7 +14,8 @@ use super::super::proof::ProveError;
 use super::super::repairer::{Kind, Put, ReplaceError, snapshot_name};
 use super::super::sources::{Source, fill, sources};
 use super::{VerifyError, Visit};
-use crate::restore::{SourceObject, list_segments};
+use crate::fanout::{origin_among, store_origin};
+use crate::restore::{Listing, SearchScope, SourceObject, list_segments};
 
 /// Records to read from the position log at a time.
 const RECORDS: usize = 5_000;
@@ -26,6 +29,31 @@ fn is_empty_transaction(record: &SegmentRecord) -> bool {
 }
 
 impl Visit<'_> {
+    /// Stores the origin of the cluster's lineage again if it is lost: without it, a restore takes the lineage for a fork.
+    /// Returns `listing`, or a new one that has it. The number of its fence is not known any more.
+    pub(super) async fn replace_origin(&mut self, listing: Listing) -> Result<Listing, VerifyError> {
+        let (named, lineage) = (&self.context.destinations[self.number].named, self.expected.lineage);
+        if self.expected.watermark == Txid::NONE || mutant("lost-origin-not-replaced") {
+            return Ok(listing);
+        }
+        // If the parent is known, its objects must not count: they may be newer than this lineage by now.
+        let is_other = |name: &ObjectName| name.lineage != lineage && self.view.origin.parent.is_none();
+        let others: Vec<_> = listing.objects.iter().map(|object| object.name).filter(is_other).collect();
+        let origin = origin_among(&self.context.replica, self.database, self.view, &others);
+        // Nodes cannot read an encrypted one, so it is only lost if it is not listed.
+        let path = format!("{}/{}", self.database, origin_name(lineage));
+        let replaced = async {
+            let is_listed = !named.destination.list(&path).await?.is_empty();
+            Ok(!is_listed
+                && store_origin(&*named.destination, self.database, lineage, &origin).await? == Creation::Created)
+        };
+        if !replaced.await.map_err(|error: DestinationError| VerifyError::Destination(error.to_string()))? {
+            return Ok(listing);
+        }
+        self.findings.healed(&origin_name(lineage), Kind::Lost, "the cluster's state");
+        Ok(self.source.list(SearchScope::Wide).await?)
+    }
+
     /// What the other destinations list.
     async fn others(&mut self) -> Vec<(usize, Vec<ObjectName>)> {
         if let Some(others) = &self.others {
