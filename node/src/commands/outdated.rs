@@ -46,7 +46,7 @@ pub(super) struct Findings {
 
 enum Verdict {
     Current,
-    /// No destination answers.
+    /// Destinations do not answer in time.
     Unknown,
     /// With what the newest state is, and the file's.
     Outdated(String),
@@ -153,7 +153,7 @@ pub(super) async fn refuse_left_behind(
         }
     }
     if outdated.is_empty() {
-        unknown.inspect(|name| warn_of_doubt(name, "no destination answers in time"));
+        unknown.inspect(|name| warn_of_doubt(name, "destinations do not answer in time"));
         return Ok(findings);
     }
     let more = outdated.len().saturating_sub(NAMED);

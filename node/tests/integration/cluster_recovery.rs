@@ -164,7 +164,7 @@ fn the_older_state_of_a_recovered_node_does_not_become_the_newest_at_destination
     let node = cluster.address(0);
     wait_for("the status says why nothing is uploaded", TIMEOUT, || {
         let status = seawall(["status", "--cluster", &node]);
-        String::from_utf8_lossy(&status.stdout).contains(&format!("it has txid {last}, which the cluster lost"))
+        String::from_utf8_lossy(&status.stdout).contains(&format!(" has txid {last}, which the cluster lost"))
     });
     let older =
         seawall(["restore", "-o", cluster.path("older.db").to_str().unwrap(), &format!("seawall://{node}/app")]);

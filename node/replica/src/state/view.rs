@@ -49,11 +49,13 @@ impl DatabaseView {
         lineage.0 == self.head.lineage
     }
 
-    /// The last txid at `destination`, if that is newer than anything that the cluster has: it was recovered from a node
+    /// The destinations that have a newer state than the cluster, with their last txids: it was recovered from a node
     /// that was behind, and no agent has come back since.
-    pub fn ahead_at(&self, destination: &str) -> Option<Txid> {
-        let ahead = self.destinations.get(destination)?.ahead?;
-        ((ahead.head, ahead.epoch) == (self.head.txid, self.epoch.0)).then_some(Txid(ahead.txid))
+    pub fn ahead(&self) -> impl Iterator<Item = (&str, Txid)> {
+        self.destinations.iter().filter_map(|(name, progress)| {
+            let ahead = progress.ahead.filter(|it| (it.head, it.epoch) == (self.head.txid, self.epoch.0))?;
+            Some((name.as_str(), Txid(ahead.txid)))
+        })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::{join, join_all};
+use futures::future::join_all;
 use seawall_destination::{Destination, NamedDestination};
 use seawall_host::probe::mutant;
 use seawall_host::time::{self, Instant};
@@ -18,7 +18,7 @@ use crate::restore::{When, label_of_handover};
 
 /// How long the destinations have. One that is away must not keep commits from the cluster.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How much longer those that have answered may take to show their newest state.
+/// How much longer those that have answered may take to show their objects.
 const STATE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long it may take to read who has a copy.
 const LABEL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -92,15 +92,9 @@ impl<'a> FollowedCopy<'a> {
         let uploaded_from = last.map(|last| last.to).or(origin.map(|origin| origin.copy)).filter(|copy| *copy != 0);
         let is_other = uploaded_from.is_some_and(|copy| copy != self.copy) && !mutant("idle-clone-followed-after-loss");
         if !Handover::is_given_up(&handovers, self.copy) {
-            let is_behind = if is_other || self.claim.moved.is_some() {
-                self.is_behind(&visible, deadline + STATE_TIMEOUT).await
-            } else {
-                Some(false)
-            };
-            match is_behind {
-                Some(true) => {}
-                Some(false) if visible.len() == answers.len() => return CopyStatus::Current,
-                Some(false) | None => return CopyStatus::Unknown,
+            let may_be_behind = is_other || self.claim.moved.is_some();
+            if !(may_be_behind && self.is_behind(&visible, deadline + STATE_TIMEOUT).await) {
+                return if visible.len() == answers.len() { CopyStatus::Current } else { CopyStatus::Unknown };
             }
         }
         match last {
@@ -116,25 +110,21 @@ impl<'a> FollowedCopy<'a> {
         database: &DatabaseName,
         deadline: Instant,
     ) -> Option<Answer<'n>> {
-        let handovers = time::timeout_at(deadline, self.handovers(&*named.destination, database));
-        let rest = time::timeout_at(deadline, async {
-            let visible = Visible::at(named, database).await?;
-            Some((self.continued_by(&visible).await, visible))
-        });
-        let (handovers, rest) = join(handovers, rest).await;
-        let (continued_by, visible) = rest.ok().flatten().unzip();
-        Some(Answer { named, handovers: handovers.ok()??, visible, continued_by: continued_by.flatten() })
+        let handovers = time::timeout_at(deadline, self.handovers(&*named.destination, database)).await.ok()??;
+        let deadline = deadline + STATE_TIMEOUT;
+        let visible = time::timeout_at(deadline, Visible::at(named, database)).await.ok().flatten();
+        let continued_by = match &visible {
+            Some(visible) => self.continued_by(visible, deadline).await,
+            None => None,
+        };
+        Some(Answer { named, handovers, visible, continued_by })
     }
 
-    /// Whether these destinations have a later state than this copy; `None` if one that is too slow may.
-    async fn is_behind(self, visible: &[&Visible], deadline: Instant) -> Option<bool> {
-        let asked = visible.iter().map(|visible| time::timeout_at(deadline, Uploaded::at(visible, self.lineage)));
-        let states: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-        let is_complete = states.len() == visible.len();
+    /// Whether these destinations have a later state than this copy.
+    async fn is_behind(self, visible: &[&Visible], deadline: Instant) -> bool {
+        let states = join_all(visible.iter().map(|visible| Uploaded::at(visible, self.lineage, deadline))).await;
         let uploaded = states.into_iter().flatten().reduce(Uploaded::merge);
-        let is_behind =
-            uploaded.is_some_and(|it| it.is_ahead_of(self.claim)) && !mutant("stale-copy-followed-after-loss");
-        (is_behind || is_complete).then_some(is_behind)
+        uploaded.is_some_and(|it| it.is_ahead_of(self.claim)) && !mutant("stale-copy-followed-after-loss")
     }
 
     /// The handovers in its lineage; `None` if they cannot be listed.
@@ -149,7 +139,7 @@ impl<'a> FollowedCopy<'a> {
     ///
     /// That copy has the same number if it was made with `cp -a` while there was no cluster. Then only its place tells it
     /// from this very file, whose note a rollback or a power cut may have taken back.
-    async fn continued_by(self, visible: &Visible) -> Option<String> {
+    async fn continued_by(self, visible: &Visible, deadline: Instant) -> Option<String> {
         let listing = &visible.listing;
         let newest =
             listing.newest(When::Newest).filter(|it| *it != self.lineage && !mutant("later-lineages-ignored"))?;
@@ -161,7 +151,8 @@ impl<'a> FollowedCopy<'a> {
         let is_here = origin.agent_label == shown_label(&self.claim.agent_label) && self.claim.moved.is_none();
         let is_other = origin.copy != self.copy || !is_here && !mutant("duplicate-followed-after-loss");
         let is_later = listing.line_of(newest).contains(&self.lineage);
-        (is_other && is_later && !visible.has_fork().await).then(|| origin.agent_label.clone())
+        let has_fork = async || time::timeout_at(deadline, visible.has_fork()).await.unwrap_or(false);
+        (is_other && is_later && !has_fork().await).then(|| origin.agent_label.clone())
     }
 }
 

@@ -72,10 +72,11 @@ pub(super) async fn record_origin(
     let lineage = Lineage(view.head.lineage);
     let destination = &*named.destination;
     // An earlier cluster may have used a directory that is not mounted now.
-    if view.origin.parent.is_some()
-        && let Some(cause) = missing_above(destination.url()).await
+    let is_continued = |name: &DatabaseName| log.database(name).is_some_and(|view| view.origin.parent.is_some());
+    if let Some(cause) = missing_above(destination.url()).await
+        && log.databases().iter().any(is_continued)
     {
-        let (destination, action) = (destination.url().to_owned(), format!("continue {database}"));
+        let (destination, action) = (destination.url().to_owned(), format!("upload {database}"));
         return Err(DestinationError::Unavailable { destination, action, cause }.into());
     }
     let fence_status = if options.fences {

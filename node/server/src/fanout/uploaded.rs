@@ -1,5 +1,6 @@
 //! What destinations have of the lineage of a lost cluster, and whether a file from elsewhere is older.
 
+use seawall_host::time::{self, Instant};
 use seawall_proto::checksum::Checksum;
 use seawall_proto::position::{Lineage, Txid};
 use seawall_proto::v1::{ClaimRequest, Head};
@@ -19,12 +20,12 @@ pub(super) struct Uploaded {
 }
 
 impl Uploaded {
-    /// `None` if the destination has nothing of `lineage`.
-    pub(super) async fn at(visible: &Visible, lineage: Lineage) -> Option<Self> {
+    /// `None` if the destination has nothing of `lineage`. The time is left out if it cannot be read by `deadline`.
+    pub(super) async fn at(visible: &Visible, lineage: Lineage, deadline: Instant) -> Option<Self> {
         let last = last_object(&visible.listing, lineage)?;
         let names = visible.listing.objects.iter().map(|object| object.name);
         let all = names.filter(|name| name.lineage == lineage).map(|name| name.checksum_after).collect();
-        let commit_time_ms = visible.commit_time_ms(last).await;
+        let commit_time_ms = time::timeout_at(deadline, visible.commit_time_ms(last)).await.ok().flatten();
         Some(Self { last: last.name.last, commit_time_ms, newest: last.name.checksum_after, all })
     }
 

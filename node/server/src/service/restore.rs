@@ -280,8 +280,7 @@ impl v1::restore_server::Restore for RestoreService {
         if let Some(view) = self.replica.database(&name) {
             answer.objects = self.own_objects(&name, &view, request.include_destinations, known).await;
             answer.origins.insert(view.head.lineage, view.origin.clone());
-            let ahead = |name: &String| Some((name.clone(), view.ahead_at(name)?.0));
-            answer.ahead = view.destinations.keys().filter_map(ahead).collect();
+            answer.ahead = view.ahead().map(|(name, txid)| (name.to_owned(), txid.0)).collect();
             answer.head = Some(view.head);
         }
         if request.include_destinations {

@@ -50,7 +50,9 @@ impl Look<'_> {
         if rivals.observe(&names, lineage, Instant::now()) {
             let source = DestinationSource::new(named.destination.clone(), self.database.clone());
             let listing =
-                if self.is_readable() { source.list(SearchScope::Narrow).await.ok()? } else { Listing::default() };
+                if self.is_readable() { source.list(SearchScope::Narrow).await } else { Ok(Listing::default()) };
+            // After a failure, the next look must find the change again.
+            let listing = listing.inspect_err(|_| *rivals = Rivals::default()).ok()?;
             has_rival = Some(self.rivalry(&source, &listing, &view, rivals).await.is_some());
         }
         Some(Seen { lost: Lost { base, origin, by_cluster, ..lost(&names, &expected) }, has_rival })

@@ -11,6 +11,8 @@ use seawall_proto::position::{Lineage, Txid};
 /// works where nodes cannot read the objects.
 #[derive(Debug, Default)]
 pub(super) struct Rivals {
+    /// The cluster's own, which changes if the database is removed and comes back.
+    own: Option<Lineage>,
     /// The last txid of each; `None` before the first listing.
     seen: Option<BTreeMap<Lineage, Txid>>,
     /// When each was last seen to have grown.
@@ -20,6 +22,9 @@ pub(super) struct Rivals {
 impl Rivals {
     /// Takes in the `names` of a listing, and says whether any lineage but the cluster's `own` has changed.
     pub(super) fn observe(&mut self, names: &[ObjectName], own: Lineage, now: Instant) -> bool {
+        if self.own != Some(own) {
+            *self = Self { own: Some(own), ..Self::default() };
+        }
         let mut others = BTreeMap::new();
         for name in names.iter().filter(|name| name.lineage != own) {
             let last = others.entry(name.lineage).or_insert(name.last);

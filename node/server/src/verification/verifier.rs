@@ -198,18 +198,25 @@ impl Rounds {
         let (pause, is_free) = (self.look_interval(), self.is_listing_free());
         // All databases share the time for listing.
         let share = CHECK_SHARE.saturating_mul(u32::try_from(self.turns.len()).unwrap_or(u32::MAX));
+        let mut is_away = false;
         for database in self.looks.take_due(Instant::now()) {
             let Some(turn) = self.turns.get_mut(&database) else { continue };
             let (look, begun) =
                 (Look { context: &self.context, database: &database, number: self.number }, Instant::now());
             let head = look.head();
-            if std::mem::replace(&mut turn.looked_at, head) == head && !is_free {
+            if !is_free && (is_away || turn.looked_at == head) {
                 self.looks.set(&database, Some(begun + pause));
                 continue;
             }
             let seen = look.take(&mut turn.memory.rivals).await;
             let now = Instant::now();
-            self.looks.set(&database, Some(now + pause.max((now - begun).saturating_mul(share))));
+            self.looks.set(&database, Some(now + (now - begun).saturating_mul(share).min(self.interval).max(pause)));
+            // Uploads report a store that is away. Verifying all databases would not help.
+            is_away = seen.is_none() && !is_free;
+            if is_away {
+                continue;
+            }
+            turn.looked_at = head;
             let is_news = seen.as_ref().and_then(|seen| seen.has_rival).is_some_and(|it| it != turn.memory.has_rival);
             let missing = seen.map(|seen| seen.lost);
             // An object that nobody can replace is missing each time.
@@ -228,8 +235,8 @@ impl Rounds {
         turn.failures = match &verified {
             // Nothing has been uploaded yet, so the first verification is still to come.
             Ok(Some(result)) if result.txid == 0 && result.problems == 0 => turn.failures.saturating_add(1),
-            Ok(_) => 0,
-            Err(_) => turn.failures.saturating_add(1),
+            Ok(Some(_)) => 0,
+            Ok(None) | Err(_) => turn.failures.saturating_add(1),
         };
         let next = schedule::next(Instant::now(), self.interval, turn.failures, share());
         self.due.set(database, Some(next));

@@ -79,7 +79,7 @@ pub(super) async fn verify(
     let named = &context.destinations[number].named;
     let Some(view) = context.replica.database(database) else { return Ok(None) };
     // What it has beyond the watermark is not the cluster's to judge, and may be the only copy.
-    if view.ahead_at(&named.name).is_some() {
+    if view.ahead().any(|(name, _)| name == named.name) {
         return Ok(None);
     }
     let expected = Expected::at(&view, &named.name);

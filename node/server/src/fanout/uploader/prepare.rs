@@ -23,15 +23,18 @@ const MOVING_TIME: Duration = Duration::from_secs(4);
 const AGENT_POLL: Duration = Duration::from_secs(2);
 
 impl Uploader {
-    /// Waits for as long as the destination has a newer state than the recovered cluster, and says whether it had. An
-    /// upload would make the older state the newest there too, and the database's file may be lost.
+    /// Waits for as long as any destination has a newer state than the recovered cluster, and says whether one had. An
+    /// upload would make the older state the newest in the backups too, and the database's file may be lost.
     pub(super) async fn waited_for_agent(&self) -> bool {
         let target = &self.context.target;
-        let ahead = || self.context.log.database(&target.database)?.ahead_at(&target.destination);
-        let Some(txid) = ahead() else { return false };
+        let ahead = || {
+            let view = self.context.log.database(&target.database)?;
+            view.ahead().max_by_key(|(_, txid)| *txid).map(|(name, txid)| (name.to_owned(), txid))
+        };
+        let Some((name, txid)) = ahead() else { return false };
         target.state().window_error = Some(format!(
-            "it has txid {txid}, which the cluster lost in its recovery: uploads wait for the database's agent. If the \
-             file is lost too, restore it from this destination"
+            "{name} has txid {txid}, which the cluster lost in its recovery: uploads wait for the database's agent. If \
+             the file is lost too, restore it from there"
         ));
         while ahead().is_some() {
             self.wait(Some(Instant::now() + AGENT_POLL)).await;

@@ -81,8 +81,8 @@ impl Shared {
                 // After a loss, this concerns all databases.
                 CopyStatus::Unknown if self.unanswered.lock().fail(false, Instant::now()) => tracing::warn!(
                     %database,
-                    "no destination answers whether this database had moved to another host: following the first copy \
-                     that an agent brings"
+                    "destinations do not say in time whether this database had moved to another host: following the \
+                     first copy that an agent brings"
                 ),
                 CopyStatus::Unknown | CopyStatus::Current => {}
             }
