@@ -95,24 +95,41 @@ impl ClusterArgs {
 pub(super) async fn status_of(nodes: &[Address], options: &ChannelOptions) -> Result<GetStatusResponse, CommandError> {
     let mut failures = Vec::new();
     for address in nodes {
-        let channel = Channel::new(address, options.clone());
-        let client = ClusterClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-        let ask = |from| {
-            let mut client = client.clone();
-            async move {
-                let request = GetStatusRequest { local_only: false, from };
-                match time::timeout(ANSWER_TIMEOUT, client.get_status(request)).await {
-                    Ok(answer) => answer.map(Response::into_inner),
-                    Err(_) => Err(Status::deadline_exceeded(format!("no answer within {ANSWER_TIMEOUT:?}"))),
-                }
-            }
-        };
-        match whole_status(ask).await {
-            Ok(status) => return Ok(status),
+        match status_at(address, options).await {
+            Ok(status) => return Ok(with_databases(status, options).await),
             Err(cause) => failures.push((address, cause)),
         }
     }
     Err(CommandError::failure(no_status(&failures)))
+}
+
+async fn status_at(address: &Address, options: &ChannelOptions) -> Result<GetStatusResponse, Status> {
+    let channel = Channel::new(address, options.clone());
+    let client = ClusterClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+    let ask = |from| {
+        let mut client = client.clone();
+        async move {
+            let request = GetStatusRequest { local_only: false, from };
+            match time::timeout(ANSWER_TIMEOUT, client.get_status(request)).await {
+                Ok(answer) => answer.map(Response::into_inner),
+                Err(_) => Err(Status::deadline_exceeded(format!("no answer within {ANSWER_TIMEOUT:?}"))),
+            }
+        }
+    };
+    whole_status(ask).await
+}
+
+/// A node that is still to be added has no databases, and members do not tell it theirs. So if `status` may come from
+/// such a node, this takes them from the node that is furthest.
+async fn with_databases(status: GetStatusResponse, options: &ChannelOptions) -> GetStatusResponse {
+    let is_doubtful =
+        status.databases.is_empty() && status.nodes.iter().any(|node| node.reachable && node.applied == 0);
+    let furthest = status.nodes.iter().filter(|node| is_doubtful && node.applied > 0).max_by_key(|node| node.applied);
+    let Some(address) = furthest.and_then(|node| node.address.parse().ok()) else { return status };
+    match status_at(&address, options).await {
+        Ok(GetStatusResponse { databases, .. }) => GetStatusResponse { databases, ..status },
+        Err(_) => status,
+    }
 }
 
 /// The databases that only the cluster's destinations have, and why there may be more, from the first node that answers.

@@ -42,6 +42,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The nodes of the cluster with their addresses, the voters among them, and which one this is.
 #[derive(Clone, Debug)]
 struct Layout {
+    own: u64,
     members: Vec<(u64, String)>,
     voters: Vec<u64>,
     /// Whether the cluster has been initialized. Until then, all listed nodes count as voters.
@@ -57,7 +58,7 @@ impl Layout {
         if !is_formed {
             voters = cluster.members.iter().map(|member| member.id).collect();
         }
-        Self { members, voters, is_formed }
+        Self { own: cluster.id, members, voters, is_formed }
     }
 
     /// Whether a node answers, but votes no more: a voter only says that it is a learner once it has lost its data.
@@ -292,10 +293,9 @@ fn merge(
     // A leader reports a problem of its own: it refuses appends for lack of space.
     let mut refused = std::mem::take(&mut own.problem);
     let unformed = if leader.is_none() { std::mem::take(&mut refused) } else { String::new() };
-    // A node that is still to be added has no databases, and does not know who votes.
-    let furthest = || own.nodes.iter().max_by_key(|node| node.applied).map(|node| node.id);
-    if let Some(source) = leader.or_else(|| furthest().filter(|_| !layout.is_formed))
-        && let Some((_, Some(answer))) = answers.into_iter().find(|(id, _)| *id == source)
+    if let Some(leader) = leader
+        && leader != layout.own
+        && let Some((_, Some(answer))) = answers.into_iter().find(|(id, _)| *id == leader)
     {
         (own.databases, own.next, own.lags) = (answer.databases, answer.next, answer.lags);
         own.unshipped = answer.unshipped;
@@ -388,7 +388,7 @@ mod tests {
 
     fn layout() -> Layout {
         let members = (1..=3).map(|id| (id, format!("127.0.0.1:740{id}"))).collect();
-        Layout { members, voters: vec![1, 2, 3], is_formed: true }
+        Layout { own: 1, members, voters: vec![1, 2, 3], is_formed: true }
     }
 
     fn view(id: u64, role: &str, term: u64, database: &str) -> v1::GetStatusResponse {

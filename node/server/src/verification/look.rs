@@ -76,16 +76,14 @@ impl Look<'_> {
             let competing = competing_lineages(source, listing, When::Newest).await.into_iter();
             competing.filter(|description| !description.starts_with(&format!("{own}:"))).collect()
         } else {
-            // A restore leaves out what an earlier machine uploads after this one has taken over.
-            let has_taken_over = view.origin.parent.is_some_and(|parent| parent.fenced);
             let period = self.context.destinations[self.number].named.verification.interval?;
-            let alive = rivals.alive(period, Instant::now()).filter(|other| *other > own || !has_taken_over);
-            alive.map(|other| format!("lineage {other}")).collect()
+            let others = rivals.in_the_way(view.origin.parent, period, Instant::now());
+            others.iter().map(|other| format!("lineage {other}")).collect()
         };
         (!others.is_empty() && !mutant("other-cluster-not-reported")).then(|| {
             format!(
-                "another cluster has also uploaded this database here, or still does, so restores need --lineage (see \
-                 `seawall history`): {}",
+                "another cluster has also uploaded this database here, or still does, so restores may need --lineage \
+                 (see `seawall history`): {}",
                 others.join(", ")
             )
         })

@@ -6,6 +6,7 @@ use std::time::Duration;
 use seawall_host::time::Instant;
 use seawall_proto::object_name::ObjectName;
 use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::v1;
 
 /// How the lineages of others have changed at a destination, while this node leads. Names are enough for that, so it
 /// works where nodes cannot read the objects.
@@ -40,9 +41,15 @@ impl Rivals {
         has_changed
     }
 
-    /// Those that have grown within `period`.
-    pub(super) fn alive(&self, period: Duration, now: Instant) -> impl Iterator<Item = Lineage> {
-        self.grown.iter().filter(move |(_, at)| now - **at <= period).map(|(lineage, _)| *lineage)
+    /// Those that seem to be in the way of the cluster's own lineage, which continues `parent`: they are later than that
+    /// one, or have grown within `period`.
+    pub(super) fn in_the_way(&self, parent: Option<v1::State>, period: Duration, now: Instant) -> Vec<Lineage> {
+        let parent = parent.unwrap_or_default();
+        let is_alive = |other: &Lineage| self.grown.get(other).is_some_and(|at| now - *at <= period);
+        // A restore leaves out what earlier machines upload after this one has taken over.
+        let is_settled = |other: &Lineage| parent.fenced && Some(*other) < self.own;
+        let others = self.seen.iter().flat_map(BTreeMap::keys).copied();
+        others.filter(|other| (other.0 > parent.lineage || is_alive(other)) && !is_settled(other)).collect()
     }
 }
 
@@ -53,22 +60,33 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_lineage_is_alive_for_a_while_after_it_has_grown() {
-        let mut rivals = Rivals::default();
-        let mut look = |seconds: u64, objects: &[(u64, u64)]| {
-            let name = |&(lineage, txid): &(u64, u64)| {
-                let (lineage, txid, checksum_after) = (Lineage(lineage), Txid(txid), Checksum(0));
-                ObjectName { lineage, level: Level::Log, first: txid, last: txid, checksum_after, base: None }
-            };
-            let now = Instant::from_nanos(seconds * 1_000_000_000);
-            let has_changed = rivals.observe(&objects.iter().map(name).collect::<Vec<_>>(), Lineage(5), now);
-            (has_changed, rivals.alive(Duration::from_secs(10), now).map(|lineage| lineage.0).collect::<Vec<_>>())
+    /// Shows `rivals` these lineages and txids. The cluster's own lineage is 5, and continues 2. Returns whether others
+    /// have changed, and which are in the way.
+    fn look(rivals: &mut Rivals, seconds: u64, fenced: bool, objects: &[(u64, u64)]) -> (bool, Vec<u64>) {
+        let name = |&(lineage, txid): &(u64, u64)| {
+            let (lineage, txid, checksum_after) = (Lineage(lineage), Txid(txid), Checksum(0));
+            ObjectName { lineage, level: Level::Log, first: txid, last: txid, checksum_after, base: None }
         };
-        assert_eq!(look(0, &[(1, 3), (1, 4), (5, 1)]), (true, vec![]), "what was there before");
-        assert_eq!(look(1, &[(1, 4), (5, 2)]), (false, vec![]));
-        assert_eq!(look(2, &[(1, 5), (7, 1)]), (true, vec![1, 7]));
-        assert_eq!(look(3, &[(1, 5)]), (true, vec![1]), "somebody has deleted the other");
-        assert_eq!(look(13, &[(1, 5)]), (false, vec![]));
+        let now = Instant::from_nanos(seconds * 1_000_000_000);
+        let has_changed = rivals.observe(&objects.iter().map(name).collect::<Vec<_>>(), Lineage(5), now);
+        let parent = Some(v1::State { lineage: 2, fenced, ..v1::State::default() });
+        (has_changed, rivals.in_the_way(parent, Duration::from_secs(10), now).iter().map(|other| other.0).collect())
+    }
+
+    #[test]
+    fn an_ancestor_is_in_the_way_for_a_while_after_it_has_grown() {
+        let rivals = &mut Rivals::default();
+        assert_eq!(look(rivals, 0, false, &[(1, 9), (2, 3), (2, 4), (5, 1)]), (true, vec![]));
+        assert_eq!(look(rivals, 1, false, &[(1, 9), (2, 4), (5, 2)]), (false, vec![]));
+        assert_eq!(look(rivals, 2, false, &[(1, 9), (2, 5)]), (true, vec![2]));
+        assert_eq!(look(rivals, 13, false, &[(1, 9), (2, 5)]), (false, vec![]));
+    }
+
+    #[test]
+    fn a_later_lineage_is_in_the_way_unless_this_one_has_taken_over_from_it() {
+        let rivals = &mut Rivals::default();
+        assert_eq!(look(rivals, 0, false, &[(2, 4), (3, 1), (7, 1)]).1, [3, 7]);
+        assert_eq!(look(rivals, 1, true, &[(2, 5), (3, 2), (7, 1)]).1, [7]);
+        assert_eq!(look(rivals, 2, true, &[(2, 5), (3, 2)]), (true, vec![]), "somebody has deleted it");
     }
 }
