@@ -262,6 +262,7 @@ impl Node {
             fold_task = Some(FoldTask::start(replica.clone(), images.clone()));
         }
         let admission = Admission::start(Arc::new(replica.clone()), IN_FLIGHT);
+        let uses_fences = sizes.fanout.fences;
         let fanout = Fanout::start(sizes.fanout, destinations, Arc::new(replica.clone()), Arc::new(images.clone()));
         if let Some(fold_task) = &mut fold_task {
             fold_task.wait_pinned().await;
@@ -276,6 +277,7 @@ impl Node {
             images.clone(),
             Arc::new(move |database, destination| uploads.request_snapshot(database, destination)),
             config.data_dir.join("verify"),
+            uses_fences,
         )
         .await;
         let streams = Arc::new(Streams::default());

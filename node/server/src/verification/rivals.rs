@@ -42,14 +42,23 @@ impl Rivals {
     }
 
     /// Those that seem to be in the way of the cluster's own lineage, which continues `parent`: they are later than that
-    /// one, or have grown within `period`.
-    pub(super) fn in_the_way(&self, parent: Option<v1::State>, period: Duration, now: Instant) -> Vec<Lineage> {
+    /// one, or have grown within `period`. Among machines that use fences, taking over is routine, and settles it.
+    pub(super) fn in_the_way(
+        &self,
+        (parent, uses_fences): (Option<v1::State>, bool),
+        period: Duration,
+        now: Instant,
+    ) -> Vec<Lineage> {
         let parent = parent.unwrap_or_default();
-        let is_alive = |other: &Lineage| self.grown.get(other).is_some_and(|at| now - *at <= period);
-        // A restore leaves out what earlier machines upload after this one has taken over.
-        let is_settled = |other: &Lineage| parent.fenced && Some(*other) < self.own;
-        let others = self.seen.iter().flat_map(BTreeMap::keys).copied();
-        others.filter(|other| (other.0 > parent.lineage || is_alive(other)) && !is_settled(other)).collect()
+        let is_in_the_way = |other: &Lineage| {
+            let is_alive = self.grown.get(other).is_some_and(|at| now - *at <= period);
+            if uses_fences {
+                is_alive && !parent.fenced && Some(*other) < self.own
+            } else {
+                is_alive || other.0 > parent.lineage
+            }
+        };
+        self.seen.iter().flat_map(BTreeMap::keys).copied().filter(is_in_the_way).collect()
     }
 }
 
@@ -70,7 +79,10 @@ mod tests {
         let now = Instant::from_nanos(seconds * 1_000_000_000);
         let has_changed = rivals.observe(&objects.iter().map(name).collect::<Vec<_>>(), Lineage(5), now);
         let parent = Some(v1::State { lineage: 2, fenced, ..v1::State::default() });
-        (has_changed, rivals.in_the_way(parent, Duration::from_secs(10), now).iter().map(|other| other.0).collect())
+        (
+            has_changed,
+            rivals.in_the_way((parent, fenced), Duration::from_secs(10), now).iter().map(|other| other.0).collect(),
+        )
     }
 
     #[test]
@@ -83,10 +95,10 @@ mod tests {
     }
 
     #[test]
-    fn a_later_lineage_is_in_the_way_unless_this_one_has_taken_over_from_it() {
+    fn a_later_lineage_is_in_the_way_unless_fences_settle_it() {
         let rivals = &mut Rivals::default();
         assert_eq!(look(rivals, 0, false, &[(2, 4), (3, 1), (7, 1)]).1, [3, 7]);
-        assert_eq!(look(rivals, 1, true, &[(2, 5), (3, 2), (7, 1)]).1, [7]);
-        assert_eq!(look(rivals, 2, true, &[(2, 5), (3, 2)]), (true, vec![]), "somebody has deleted it");
+        assert_eq!(look(rivals, 1, true, &[(2, 5), (3, 2), (7, 1)]).1, [0; 0]);
+        assert_eq!(look(rivals, 20, false, &[(2, 5)]), (true, vec![]), "somebody has deleted them");
     }
 }
