@@ -10,7 +10,8 @@ impl FileNote {
         value.and_then(|value| Self::decode(&*value).ok()).unwrap_or_default()
     }
 
-    /// How the file with this note has moved, if it has. `actual` has its true place, mount, inode and time of creation.
+    /// How the file with this note has moved, if it has. `actual` has its true place, mount, inode and time of
+    /// creation.
     pub fn moved_to(&self, actual: &Self) -> Option<Move> {
         // A new file often gets the inode of a deleted one. But not every kernel reports when a file was created.
         let is_recreated = self.created_ns != actual.created_ns && self.created_ns != 0 && actual.created_ns != 0;

@@ -132,7 +132,7 @@ impl S3Options {
             url: settings.shown(),
             bucket: bucket(
                 &url,
-                "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or access-key-id and secret-access-key in a configuration",
+                "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the options access-key-id and secret-access-key",
             )?,
             prefix: prefix(&url),
             path_style: settings.flag(&PATH_STYLE).unwrap_or(endpoint.is_some()),

@@ -27,8 +27,8 @@ pub(crate) fn add_origins(known: &mut Origins, more: Origins) {
 /// Names the ancestors in the `origins` of one destination, which has segments of the lineages in `uploaded`. Those in
 /// `moved` were handed over to another copy.
 ///
-/// A cluster may be lost before its first upload. The next lineage then continues the one before the gap, if that followed
-/// the very same file from beginning to end.
+/// A cluster may be lost before its first upload. The next lineage then continues the one before the gap, if that
+/// followed the very same file from beginning to end.
 pub(super) fn bridge_gaps(origins: &mut Origins, uploaded: &BTreeSet<Lineage>, moved: &BTreeSet<Lineage>) {
     let ancestor_of = |lineage: Lineage, origin: &v1::Origin| {
         let parent = origin.parent.filter(|parent| parent.txid == 0)?;

@@ -24,8 +24,8 @@ impl Expected {
     /// What should be at the destination `name`.
     pub(super) fn at(view: &DatabaseView, name: &str) -> Self {
         let lineage = Lineage(view.head.lineage);
-        // There may be objects before the cluster has recorded an upload, and one of them may be in the way of the first
-        // one.
+        // There may be objects before the cluster has recorded an upload, and one of them may be in the way of the
+        // first one.
         let progress = view.destinations.get(name).filter(|progress| progress.lineage == lineage.0);
         let promised = |number: fn(&v1::DestinationProgress) -> u64| Txid(progress.map_or(0, number));
         let floor = progress.and_then(|progress| progress.floors.iter().find(|floors| floors.lineage == lineage.0));

@@ -41,8 +41,8 @@ impl Rivals {
         has_changed
     }
 
-    /// Those that seem to be in the way of the cluster's own lineage, which continues `parent`: they are later than that
-    /// one, or have grown within `period`. Among machines that use fences, taking over is routine, and settles it.
+    /// Those that seem to be in the way of the cluster's own lineage, which continues `parent`: they are later than
+    /// that one, or have grown within `period`. Among machines that use fences, taking over is routine, and settles it.
     pub(super) fn in_the_way(
         &self,
         (parent, uses_fences): (Option<v1::State>, bool),

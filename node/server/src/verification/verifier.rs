@@ -40,8 +40,8 @@ const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// … but spend at most one part in this many of the time on that.
 const CHECK_SHARE: u32 = 100;
-/// Where listing costs money: this many times in an interval, but not more often than this, and only databases that have
-/// changed.
+/// Where listing costs money: this many times in an interval, but not more often than this, and only databases that
+/// have changed.
 const PAID_CHECKS: u32 = 24;
 const MIN_PAID_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How often to propose a result. After that, the next verification brings a new one.

@@ -119,8 +119,8 @@ pub(super) fn numbered(view: Option<&DatabaseView>, claim: &v1::ClaimRequest) ->
     Some(v1::FileId { copy, former_copy, ..claimed })
 }
 
-/// The copy that may come back if `claim` is granted; 0 if there is none. An old copy that still has the newest state is
-/// followed like any other. But nobody has chosen it, and the application may go on with the one that it displaces.
+/// The copy that may come back if `claim` is granted; 0 if there is none. An old copy that still has the newest state
+/// is followed like any other. But nobody has chosen it, and the application may go on with the one that it displaces.
 pub(super) fn displaced_by(view: &DatabaseView, claim: &v1::ClaimRequest) -> u64 {
     let (Some(known), Some(claimed)) = (view.file, claim.file) else { return 0 };
     let was_followed = FollowedCopy::of(claim).is_some();

@@ -29,8 +29,8 @@ fn is_empty_transaction(record: &SegmentRecord) -> bool {
 }
 
 impl Visit<'_> {
-    /// Stores the origin of the cluster's lineage again if it is lost: without it, a restore takes the lineage for a fork.
-    /// Returns `listing`, or a new one that has it. The number of its fence is not known any more.
+    /// Stores the origin of the cluster's lineage again if it is lost: without it, a restore takes the lineage for a
+    /// fork. Returns `listing`, or a new one that has it. The number of its fence is not known any more.
     pub(super) async fn replace_origin(&mut self, listing: Listing) -> Result<Listing, VerifyError> {
         let (named, lineage) = (&self.context.destinations[self.number].named, self.expected.lineage);
         if self.expected.watermark == Txid::NONE || mutant("lost-origin-not-replaced") {
@@ -42,12 +42,12 @@ impl Visit<'_> {
         let origin = origin_among(&self.context.replica, self.database, self.view, &others);
         // Nodes cannot read an encrypted one, so it is only lost if it is not listed.
         let path = format!("{}/{}", self.database, origin_name(lineage));
-        let replaced = async {
-            let is_listed = !named.destination.list(&path).await?.is_empty();
-            Ok(!is_listed
-                && store_origin(&*named.destination, self.database, lineage, &origin).await? == Creation::Created)
-        };
-        if !replaced.await.map_err(|error: DestinationError| VerifyError::Destination(error.to_string()))? {
+        let failed = |error: DestinationError| VerifyError::Destination(error.to_string());
+        let is_listed = !named.destination.list(&path).await.map_err(failed)?.is_empty();
+        // It may have been deleted because the database was removed meanwhile.
+        let is_removed = self.context.replica.database(self.database).is_none_or(|view| !view.is_own(lineage));
+        let store = store_origin(&*named.destination, self.database, lineage, &origin);
+        if is_listed || is_removed || store.await.map_err(failed)? == Creation::AlreadyExists {
             return Ok(listing);
         }
         self.findings.healed(&origin_name(lineage), Kind::Lost, "the cluster's state");
