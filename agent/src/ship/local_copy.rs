@@ -33,9 +33,9 @@ impl LocalCopy {
         let (Ok(Some(stat)), Ok(file_system)) = (local::stat(path), local::file_system(path)) else {
             return Self { file: None, note, moved: None };
         };
-        let (inode, copy) = (stat.identity.inode, note.copy);
-        let file = Some(FileId { file_system, inode, copy, machine: machine(), boot: boot(), former_copy: 0 });
-        Self { file, note, moved: note.moved_to(&whereabouts(&stat, label)) }
+        let (inode, copy, machine, boot) = (stat.identity.inode, note.copy, machine(), boot());
+        let file = Some(FileId { file_system, inode, copy, machine, boot, former_copy: 0 });
+        Self { file, note, moved: note.moved_to(&whereabouts(&stat, machine, boot, label)) }
     }
 
     /// The part of a claim that describes the file.

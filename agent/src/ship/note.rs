@@ -29,7 +29,6 @@ struct Backlog {
 }
 
 /// A state that was sent to the cluster, but may not be in the note yet.
-#[derive(Clone)]
 pub(super) struct Unnoted {
     generation: u64,
     state: Head,
@@ -43,7 +42,7 @@ impl NoteWriter {
         let generation = self.backlog.lock().generation + 1;
         *self.backlog.lock() = Backlog { generation, state: None };
         let Ok(Some(stat)) = local::stat(path) else { return };
-        let here = whereabouts(&stat, label);
+        let here = whereabouts(&stat, machine(), boot(), label);
         // The note of a duplicate speaks of the original.
         let is_own = |note: &FileNote| (note.inode, note.created_ns) == (here.inode, here.created_ns);
         let own = claimed_note(path, lineage).filter(is_own).unwrap_or(here);
@@ -116,10 +115,10 @@ impl Unnoted {
 }
 
 /// A note that only says which file it is, and where. `label` is that of its agent: host name and path.
-pub(super) fn whereabouts(stat: &Stat, label: &str) -> FileNote {
-    let place = hash(&[&machine().to_le_bytes(), label.as_bytes()].concat());
+pub(super) fn whereabouts(stat: &Stat, machine: u64, boot: u64, label: &str) -> FileNote {
+    let place = hash(&[&machine.to_le_bytes(), label.as_bytes()].concat());
     let path = label.split_once(':').map_or(label, |(_, path)| path);
-    let mount = match boot() {
+    let mount = match boot {
         0 => 0,
         boot => hash(&[&boot.to_le_bytes(), &stat.identity.device.to_le_bytes(), path.as_bytes()].concat()),
     };

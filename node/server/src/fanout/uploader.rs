@@ -5,6 +5,7 @@ mod prepare;
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::select;
 use seawall_host::probe::{mutant, sometimes};
@@ -26,6 +27,8 @@ use super::uploader_context::UploaderContext;
 
 /// Records to read from the position log at a time.
 const RECORDS_AT_A_TIME: usize = 256;
+/// How often to look whether an agent has come back after a recovery. A commit or a `sync` is noticed at once.
+const AGENT_POLL: Duration = Duration::from_secs(2);
 
 /// The uploader's task.
 pub(super) struct Uploader {
@@ -34,6 +37,8 @@ pub(super) struct Uploader {
     recorded_origin: RecordedOrigin,
     /// Set while the destination does not know that the cluster follows another copy, with the label of its agent.
     handover: Option<(Handover, String)>,
+    /// See [`Uploader::hold_for_agent`].
+    is_held: bool,
     window: Window,
     /// Set if the log no longer has what follows the watermark: the head when that was noticed.
     gap: Option<Txid>,
@@ -58,6 +63,7 @@ impl Uploader {
             progress: UploadProgress::replicated(Lineage(0), None),
             recorded_origin,
             handover: None,
+            is_held: false,
             window: Window::new(Txid::NONE),
             gap: None,
             has_base: false,
@@ -81,7 +87,8 @@ impl Uploader {
                 self.wait(None).await;
                 continue;
             }
-            if self.waited_for_agent().await {
+            if self.is_held {
+                self.wait(Some(Instant::now() + AGENT_POLL)).await;
                 continue;
             }
             // Record a new lineage's origin as soon as possible: it does not continue what others upload from now on.
@@ -189,6 +196,7 @@ impl Uploader {
         // Whatever arrived during a long upload has been waiting since then.
         let unseen_since = if self.window.is_full() { None } else { target.state().unseen_since.take() };
         self.fill_window(head, unseen_since.unwrap_or_else(Instant::now));
+        self.hold_for_agent(&view);
         let mut state = target.state();
         let gets_on = state.fenced_off.is_some() && state.watermark != self.progress.watermark;
         state.watermark = self.progress.watermark;

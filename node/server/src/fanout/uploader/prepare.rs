@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use seawall_host::probe::sometimes;
 use seawall_host::time::{self, Instant};
+use seawall_replica::state::DatabaseView;
 
 use super::Uploader;
 use crate::fanout::fence::FenceStatus;
@@ -19,28 +20,21 @@ const FENCE_AGE: Duration = Duration::from_secs(2);
 /// How long a machine that has moved waits before its first upload. If there is a copy at the old place, this is enough
 /// for the upload that it may just have begun, after which it notices the new fence.
 const MOVING_TIME: Duration = Duration::from_secs(4);
-/// How often to look whether an agent has come back after a recovery. A commit or a `sync` is noticed at once.
-const AGENT_POLL: Duration = Duration::from_secs(2);
 
 impl Uploader {
-    /// Waits for as long as any destination has a newer state than the recovered cluster, and says whether one had. An
-    /// upload would make the older state the newest in the backups too, and the database's file may be lost.
-    pub(super) async fn waited_for_agent(&self) -> bool {
-        let target = &self.context.target;
-        let ahead = || {
-            let view = self.context.log.database(&target.database)?;
-            view.ahead().max_by_key(|(_, txid)| *txid).map(|(name, txid)| (name.to_owned(), txid))
-        };
-        let Some((name, txid)) = ahead() else { return false };
-        target.state().window_error = Some(format!(
-            "{name} has txid {txid}, which the cluster lost in its recovery: uploads wait for the database's agent. If \
-             the file is lost too, restore it from there"
-        ));
-        while ahead().is_some() {
-            self.wait(Some(Instant::now() + AGENT_POLL)).await;
+    /// Holds uploads back while any destination has a newer state than the recovered cluster. They would make the older
+    /// state the newest in the backups too, and the database's file may be lost.
+    pub(super) fn hold_for_agent(&mut self, view: &DatabaseView) {
+        let reason = view.ahead().max_by_key(|(_, txid)| *txid).map(|(name, txid)| {
+            format!(
+                "{name} has txid {txid}, which the cluster lost in its recovery: uploads wait for the database's agent. \
+                 If the file is lost too, restore it from there"
+            )
+        });
+        let was_held = std::mem::replace(&mut self.is_held, reason.is_some());
+        if was_held || self.is_held {
+            self.context.target.state().window_error = reason;
         }
-        target.state().window_error = None;
-        true
     }
 
     /// Whether a copy of this machine was started elsewhere. Looks only if nobody has looked for a while.

@@ -36,18 +36,20 @@ impl Visit<'_> {
         if self.expected.watermark == Txid::NONE || mutant("lost-origin-not-replaced") {
             return Ok(listing);
         }
-        // If the parent is known, its objects must not count: they may be newer than this lineage by now.
-        let is_other = |name: &ObjectName| name.lineage != lineage && self.view.origin.parent.is_none();
-        let others: Vec<_> = listing.objects.iter().map(|object| object.name).filter(is_other).collect();
-        let origin = origin_among(&self.context.replica, self.database, self.view, &others);
         // Nodes cannot read an encrypted one, so it is only lost if it is not listed.
         let path = format!("{}/{}", self.database, origin_name(lineage));
         let failed = |error: DestinationError| VerifyError::Destination(error.to_string());
         let is_listed = !named.destination.list(&path).await.map_err(failed)?.is_empty();
         // It may have been deleted because the database was removed meanwhile.
-        let is_removed = self.context.replica.database(self.database).is_none_or(|view| !view.is_own(lineage));
-        let store = store_origin(&*named.destination, self.database, lineage, &origin);
-        if is_listed || is_removed || store.await.map_err(failed)? == Creation::AlreadyExists {
+        if is_listed || self.context.replica.database(self.database).is_none_or(|view| !view.is_own(lineage)) {
+            return Ok(listing);
+        }
+        // If the parent is known, its objects must not count: they may be newer than this lineage by now.
+        let is_other = |name: &ObjectName| name.lineage != lineage && self.view.origin.parent.is_none();
+        let others: Vec<_> = listing.objects.iter().map(|object| object.name).filter(is_other).collect();
+        let origin = origin_among(&self.context.replica, self.database, self.view, &others);
+        let creation = store_origin(&*named.destination, self.database, lineage, &origin).await.map_err(failed)?;
+        if creation == Creation::AlreadyExists {
             return Ok(listing);
         }
         self.findings.healed(&origin_name(lineage), Kind::Lost, "the cluster's state");
