@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -39,18 +38,7 @@ fn refused(cluster: &Cluster, arguments: &[&str], words: &str) {
 
 /// The same in the background, with its output in a log.
 fn begin(cluster: &Cluster, name: &str, arguments: &[&str]) -> Process {
-    let log = fs::OpenOptions::new().create(true).append(true).open(cluster.path(&format!("{name}.log"))).unwrap();
-    let addresses = cluster.addresses();
-    let child = Command::new(env!("CARGO_BIN_EXE_seawall"))
-        .arg("cluster")
-        .args(arguments)
-        .args(["--cluster", &addresses, "--timeout", "120s"])
-        .stdin(Stdio::null())
-        .stdout(log.try_clone().unwrap())
-        .stderr(log)
-        .spawn()
-        .unwrap();
-    Process::new(child, name)
+    cluster.spawn(name, &[&["cluster"], arguments].concat(), &["--cluster", &cluster.addresses(), "--timeout", "120s"])
 }
 
 fn says(cluster: &Cluster, name: &str, words: &str) {

@@ -106,15 +106,21 @@ fn a_cluster_goes_on_from_the_one_node_that_is_left() {
     compare(&cluster, &database);
 }
 
-#[test]
-fn a_node_that_is_behind_the_destinations_goes_on_past_them() {
+/// A cluster whose first node was killed after `seen` commits, and lacks the `missed` ones that destinations have. Also
+/// returns the database and its last txid.
+fn first_node_behind(seen: i64, missed: i64) -> (Cluster, PathBuf, u64) {
     let (mut cluster, database) = Cluster::shipping("");
-    application::write(&database, SEED, Some(20));
+    application::write(&database, SEED, Some(seen));
     cluster.sync_until_done("app", "all", TIMEOUT);
     cluster.kill_node(0);
-    application::write(&database, SEED, Some(50));
-    let before = cluster.sync_until_done("app", "all", TIMEOUT);
+    application::write(&database, SEED, Some(missed));
+    let last = cluster.sync_until_done("app", "all", TIMEOUT);
+    (cluster, database, last)
+}
 
+#[test]
+fn a_node_that_is_behind_the_destinations_goes_on_past_them() {
+    let (mut cluster, database, before) = first_node_behind(20, 50);
     let then = jiff::Timestamp::now().to_string();
 
     // They are running, but cannot be reached.
@@ -150,12 +156,7 @@ fn a_node_that_is_behind_the_destinations_goes_on_past_them() {
 
 #[test]
 fn the_older_state_of_a_recovered_node_does_not_become_the_newest_at_destinations() {
-    let (mut cluster, database) = Cluster::shipping("");
-    application::write(&database, SEED, Some(5));
-    cluster.sync_until_done("app", "all", TIMEOUT);
-    cluster.kill_node(0);
-    application::write(&database, SEED, Some(5));
-    let last = cluster.sync_until_done("app", "all", TIMEOUT);
+    let (mut cluster, _, last) = first_node_behind(5, 5);
     cluster.take_agent().kill();
     cluster.kill_node(1);
     cluster.kill_node(2);

@@ -1,7 +1,7 @@
 //! A cluster of real processes, with its agent.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -136,15 +136,11 @@ impl Cluster {
         http_get(self.agent_http_port, path, "")
     }
 
-    fn log_file(&self, name: &str) -> fs::File {
-        fs::OpenOptions::new().create(true).append(true).open(self.path(&format!("{name}.log"))).unwrap()
-    }
-
-    fn spawn(&self, name: &str, command: &str, config: &Path, arguments: &[&str]) -> Process {
-        let log = self.log_file(name);
+    /// Runs `seawall` in the background, with its output in the log `name`.
+    pub fn spawn(&self, name: &str, command: &[&str], arguments: &[&str]) -> Process {
+        let log = fs::OpenOptions::new().create(true).append(true).open(self.path(&format!("{name}.log"))).unwrap();
         let child = Command::new(env!("CARGO_BIN_EXE_seawall"))
-            .args([command, "--config"])
-            .arg(config)
+            .args(command)
             .args(arguments)
             .stdin(Stdio::null())
             .stdout(log.try_clone().unwrap())
@@ -202,7 +198,11 @@ impl Cluster {
         let arguments = self.security.as_ref().map(|security| security.node_arguments.clone()).unwrap_or_default();
         let arguments: Vec<String> = arguments.iter().map(|it| it.replace("ID", &(index + 1).to_string())).collect();
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        self.nodes[index] = Some(self.spawn(&format!("node{}", index + 1), "node", &config, &arguments));
+        self.nodes[index] = Some(self.spawn(
+            &format!("node{}", index + 1),
+            &["node", "--config", config.to_str().unwrap()],
+            &arguments,
+        ));
     }
 
     /// Replaces `old` by `new` in the destinations of nodes that are started from now on.
@@ -277,7 +277,7 @@ impl Cluster {
         let security = self.security.as_ref().map(|security| security.agent.clone()).unwrap_or_default();
         let config = self.path("agent.yml");
         fs::write(&config, format!("{security}{yaml}")).unwrap();
-        self.agent = Some(self.spawn("agent", "agent", &config, arguments));
+        self.agent = Some(self.spawn("agent", &["agent", "--config", config.to_str().unwrap()], arguments));
     }
 
     /// Writes a configuration for another agent with the same databases, but with this socket. Returns its path.
