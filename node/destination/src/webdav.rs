@@ -46,7 +46,8 @@ const PROPERTIES: &str = r#"<propfind xmlns="DAV:"><prop><getcontentlength/><res
 /// Stores objects as files below a directory of a web server.
 ///
 /// An object is uploaded under a temporary name and then moved to its own, which fails if the name is taken (RFC 4918,
-/// section 9.9). So it is complete or does not exist.
+/// section 9.9). So it is complete or does not exist. But not every server checks and moves in one step: with WsgiDAV,
+/// two simultaneous moves may both succeed.
 struct WebDav {
     shown: String,
     root: Url,

@@ -59,14 +59,19 @@ pub async fn keeps_the_contract(destination: Arc<dyn Destination>) {
 
 /// Checks the part of the contract that even limited servers can keep.
 pub async fn keeps_what_it_can(destination: &dyn Destination) {
-    destination.probe().await.unwrap();
-    assert_eq!(destination.list("").await.unwrap(), [], "a probe must leave nothing behind");
-    creates_reads_lists_and_deletes(destination).await;
-    streams_objects(destination).await;
+    serves_one_writer(destination).await;
     if destination.creates_conditionally() {
         one_of_many_creators_wins(destination, 1000).await;
         one_of_many_creators_wins(destination, 9_000_000).await;
     }
+}
+
+/// Checks the part of the contract that does not depend on simultaneous requests.
+pub async fn serves_one_writer(destination: &dyn Destination) {
+    destination.probe().await.unwrap();
+    assert_eq!(destination.list("").await.unwrap(), [], "a probe must leave nothing behind");
+    creates_reads_lists_and_deletes(destination).await;
+    streams_objects(destination).await;
 }
 
 async fn creates_reads_lists_and_deletes(destination: &dyn Destination) {

@@ -10,7 +10,7 @@ use seawall_host::real::free_port;
 use seawall_node::destination::{Creation, Destination, DestinationError, DestinationOptions, open_url};
 
 use super::program::{Program, find};
-use super::suite::{endures_its_network, keeps_the_contract, keeps_what_it_can, lists_more_than_one_page, parts};
+use super::suite::{endures_its_network, keeps_the_contract, lists_more_than_one_page, parts, serves_one_writer};
 
 /// A server that accepts the user `me` with the password `secret`.
 struct Server {
@@ -79,11 +79,12 @@ async fn rclone_keeps_the_contract() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wsgidav_keeps_the_contract() {
+async fn wsgidav_keeps_the_contract_for_one_writer() {
     seawall_host::real::install();
     let Some(server) = Server::wsgidav().await else { return };
-    // It does not support a `?` in the new name of a moved file.
-    keeps_what_it_can(&*server.open("a/b")).await;
+    // It does not support a `?` in the new name of a moved file. And it checks that a name is free, and then moves a file
+    // there, without a lock: two simultaneous creations may both succeed.
+    serves_one_writer(&*server.open("a/b")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
