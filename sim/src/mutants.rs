@@ -351,6 +351,11 @@ pub const MUTANTS: &[Mutant] = &[
         "A fork at a destination is always reported",
     ),
     mutant(
+        "forks-told-by-clocks",
+        "A restore notices that a lineage went on after the next had begun only by comparing their clocks.",
+        "A fork at a destination is always reported",
+    ),
+    mutant(
         "floor-past-the-last-snapshot",
         "Retention raises the floor of snapshots past the newest one.",
         "A destination can restore up to its watermark",

@@ -1,11 +1,15 @@
 //! Two clusters that follow a lost one at the same time. Both have its databases and use its destinations.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use seawall_host::time;
+use prost::Message;
+use seawall_host::{local, time};
+use seawall_proto::FILE_NOTE;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::Lineage;
+use seawall_proto::v1::FileNote;
 use seawall_server::restore::When;
 
 use super::finale::{self, Origin};
@@ -18,6 +22,10 @@ use crate::random::Stream;
 use crate::stage::Stage;
 use crate::world;
 
+/// The share of runs in which the second cluster continues the first one, which goes on too.
+const OFFSHOOT: f64 = 0.5;
+/// How far the clocks of such a second cluster are ahead at most.
+const MAX_AHEAD: Duration = Duration::from_secs(7_200);
 /// After this time, a cluster has recorded at the destinations that it has started.
 const KNOWN: Duration = Duration::from_secs(1);
 /// Each cluster reports the other within this time, which is enough for several verifications.
@@ -25,26 +33,11 @@ const NOTICED: Duration = Duration::from_secs(120);
 
 /// Plays both clusters, from the loss of the previous one to the final comparison.
 pub(super) async fn live(lost: Arc<Stage>, mut legacy: Legacy, directory: Arc<TemporaryDirectory>) {
-    let world = world::current();
-    let copied = set_up_again(&lost, "other-node", |host| {
-        let machine = world::current().add_machine("other-application");
-        Ok(Arc::new(host.application.copy(machine, &directory)?))
-    });
-    let both = set_up_again(&lost, "node", |host| Ok(host.application.clone())).and_then(|one| Ok([one, copied?]));
-    let both = match both {
-        Ok(both) => both,
-        Err(error) => return world.violate("the simulator can begin two clusters", error.to_string()),
-    };
     let seen: Vec<usize> = lost.cluster.buckets().iter().map(|bucket| bucket.journal().len()).collect();
-    for stage in &both {
-        (0..stage.cluster.nodes().len()).for_each(|index| stage.cluster.launch(index));
-        for host in &stage.hosts {
-            host.start_application();
-            host.start_agent(false);
-        }
-        let pause = Duration::ZERO..Duration::from_secs(5);
-        time::sleep(world.draw(Stream::Faults, |random| random.duration(pause))).await;
-    }
+    let both = match begin(&lost, &directory).await {
+        Ok(both) => both,
+        Err(error) => return world::current().violate("the simulator can begin two clusters", error.to_string()),
+    };
     for stage in &both {
         finale::heals(stage).await;
         finale::acknowledges_a_fresh_write(stage).await;
@@ -72,6 +65,57 @@ pub(super) async fn live(lost: Arc<Stage>, mut legacy: Legacy, directory: Arc<Te
     for stage in &both {
         finale::within(NOTICED, || forked.iter().try_for_each(|name| has_noticed(stage, name))).await;
     }
+}
+
+/// Starts both clusters. The second has copies of the databases, from before the loss or from the first cluster's time.
+async fn begin(lost: &Stage, directory: &TemporaryDirectory) -> anyhow::Result<[Arc<Stage>; 2]> {
+    let world = world::current();
+    let (is_offshoot, ahead, pauses) = world.draw(Stream::Faults, |random| {
+        let pauses = [(); 2].map(|()| random.duration(Duration::ZERO..Duration::from_secs(5)));
+        (random.chance(OFFSHOOT), random.duration(Duration::ZERO..MAX_AHEAD), pauses)
+    });
+    let first = set_up_again(lost, "node", |host| Ok(host.application.clone()))?;
+    if is_offshoot {
+        lost.fault_counts.note("offshoot-with-clocks-ahead", || format!("by {ahead:?}"));
+        start(&first, pauses[0]).await;
+        finale::heals(&first).await;
+        for host in &first.hosts {
+            host.application.stop().await;
+        }
+        finale::takes_a_fresh_write(&first).await;
+    }
+    let second = set_up_again(lost, "other-node", |host| {
+        let copy = host.application.copy(world.add_machine("other-application"), directory)?;
+        if is_offshoot {
+            host.application.sources().iter().zip(copy.sources()).try_for_each(|(from, to)| note_lineage(from, to))?;
+        }
+        Ok(Arc::new(copy))
+    })?;
+    if is_offshoot {
+        second.cluster.nodes().iter().for_each(|node| world.jump_clock(node.machine, true, ahead));
+        first.hosts.iter().for_each(|host| host.start_application());
+    } else {
+        start(&first, pauses[0]).await;
+    }
+    start(&second, pauses[1]).await;
+    Ok([first, second])
+}
+
+/// Starts a cluster with its applications and agents, and lets them run for a `pause`.
+async fn start(stage: &Stage, pause: Duration) {
+    (0..stage.cluster.nodes().len()).for_each(|index| stage.cluster.launch(index));
+    for host in &stage.hosts {
+        host.start_application();
+        host.start_agent(false);
+    }
+    time::sleep(pause).await;
+}
+
+/// Notes in a copy which lineage it comes from, if the original has a note.
+fn note_lineage(original: &Source, copy: &Source) -> io::Result<()> {
+    let Some(value) = local::attribute(original.path(), FILE_NOTE) else { return Ok(()) };
+    let note = FileNote { state: FileNote::from_attribute(Some(value)).state, ..FileNote::default() };
+    local::set_attribute(copy.path(), FILE_NOTE, &note.encode_to_vec())
 }
 
 /// Checks that a cluster reports the other one, at every destination.

@@ -17,10 +17,25 @@ pub type Origins = BTreeMap<Lineage, v1::Origin>;
 pub(crate) fn add_origins(known: &mut Origins, more: Origins) {
     let rank =
         |origin: &v1::Origin| (origin.parent.map(|parent| (parent.txid, origin.ancestor)), origin.handover_epoch);
-    for (lineage, origin) in more {
-        if known.get(&lineage).is_none_or(|known| rank(known) <= rank(&origin)) {
-            known.insert(lineage, origin);
+    for (lineage, mut origin) in more {
+        if let Some(mut other) = known.remove(&lineage) {
+            if rank(&other) > rank(&origin) {
+                std::mem::swap(&mut other, &mut origin);
+            }
+            origin.outlived_by = origin.outlived_by.max(other.outlived_by);
         }
+        known.insert(lineage, origin);
+    }
+}
+
+/// Notes in the `origins` of one destination which lineages have gone on there after the next one had begun. `ends` has
+/// their last txids. No clock has a say in this.
+pub(super) fn find_survivors(origins: &mut Origins, ends: &BTreeMap<Lineage, Txid>) {
+    let has_gone_on = |found: &v1::State| {
+        ends.get(&Lineage(found.lineage)).is_some_and(|end| end.0 > found.txid) && !mutant("forks-told-by-clocks")
+    };
+    for origin in origins.values_mut() {
+        origin.outlived_by = origin.found.filter(has_gone_on).map_or(0, |found| found.lineage);
     }
 }
 
@@ -184,6 +199,21 @@ mod tests {
         let (gap, whole) = ([1, 3].map(Lineage), [1, 2, 3].map(Lineage));
         assert_eq!(line_of(Lineage(3), &gap, &skipping), gap);
         assert_eq!(line_of(Lineage(3), &whole, &skipping), whole);
+    }
+
+    #[test]
+    fn a_lineage_has_survived_if_it_has_grown_since_the_next_one_found_it() {
+        let at = |last| {
+            let found = Some(v1::State { lineage: 1, txid: 5, ..v1::State::default() });
+            let mut origins = [(Lineage(2), v1::Origin { found, ..v1::Origin::default() })].into();
+            find_survivors(&mut origins, &[(Lineage(1), Txid(last)), (Lineage(2), Txid(9))].into());
+            origins
+        };
+        assert_eq!([at(4), at(5), at(6)].map(|it| it[&Lineage(2)].outlived_by), [0, 0, 1]);
+        for [mut one, other] in [[at(5), at(7)], [at(7), at(5)]] {
+            add_origins(&mut one, other);
+            assert_eq!(one[&Lineage(2)].outlived_by, 1, "one destination is enough");
+        }
     }
 
     #[test]

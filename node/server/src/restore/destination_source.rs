@@ -17,7 +17,7 @@ use seawall_proto::position::{Lineage, Position};
 use seawall_proto::v1;
 use seawall_replica::state::MAX_LABEL_BYTES;
 
-use super::ancestry::{Origins, bridge_gaps};
+use super::ancestry::{Origins, bridge_gaps, find_survivors};
 use super::source::{ByteStream, Listing, PartRead, RestoreSource, SearchScope, SourceError, SourceObject};
 
 /// The length of one ranged read where an object is streamed, in bytes.
@@ -122,8 +122,13 @@ pub(crate) async fn list_all(
     // All of them, however many there are: a restore has to know which lineage continues which.
     let read: Vec<_> = stream::iter(lineages).map(read).buffer_unordered(ORIGINS_AT_ONCE).collect().await;
     let mut origins: Origins = read.into_iter().flatten().collect();
-    let uploaded = segments.iter().map(|(name, _)| name.lineage).collect();
-    bridge_gaps(&mut origins, &uploaded, &handovers.keys().copied().collect());
+    let mut ends = BTreeMap::new();
+    for (name, _) in &segments {
+        let end = ends.entry(name.lineage).or_insert(name.last);
+        *end = name.last.max(*end);
+    }
+    bridge_gaps(&mut origins, &ends.keys().copied().collect(), &handovers.keys().copied().collect());
+    find_survivors(&mut origins, &ends);
     Ok((segments, origins))
 }
 

@@ -29,7 +29,12 @@ pub(crate) async fn competing_lineages(source: &dyn RestoreSource, listing: &Lis
         }
         // Ignore an object that cannot be read: if the restore needs it, the restore will report it.
         let time = times::of_state(source, last, last.name.last).await.ok();
-        if next.is_none_or(|next| time.is_some_and(|time| time.0 > next.began_ms())) {
+        let has_outlived = |next: &Lineage| {
+            // The times help where the destination was away when the next one began.
+            listing.origins.get(next).is_some_and(|origin| origin.outlived_by == lineage.0)
+                || time.is_some_and(|time| time.0 > next.began_ms())
+        };
+        if next.is_none_or(has_outlived) {
             found.push(describe(listing, *lineage, time));
         }
     }
@@ -91,7 +96,7 @@ fn continued_at(listing: &Listing, lineage: Lineage, parent: v1::State) -> Txid 
     same.map(|name| name.last).max().filter(|_| !is_exact).unwrap_or(Txid(parent.txid))
 }
 
-/// Whether the lineage that ends with `last` had ended before its successor `next` began. If not, the times decide.
+/// Whether `next` continues the lineage that ends with `last` from its very end.
 fn has_all_of(listing: &Listing, next: Lineage, last: &SourceObject) -> bool {
     let parent = listing.origins.get(&next).and_then(|origin| origin.parent.as_ref());
     // Numbered lineages do not say when they began.

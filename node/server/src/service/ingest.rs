@@ -189,6 +189,7 @@ impl Shared {
             cluster: self.replica.cluster().name,
             file,
             noted: request.noted,
+            noted_txid: request.last_state.map_or(0, |state| state.txid),
             displaced_copy,
         };
         let command = v1::Command { command: Some(v1::command::Command::Claim(claim)) };

@@ -7,6 +7,7 @@ use seawall_host::probe::mutant;
 use seawall_host::time;
 use seawall_proto::object_name::{Level, ObjectName, origin_name};
 use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::v1;
 use seawall_replica::state::SegmentRecord;
 
 use super::super::expected::{Expected, Hole};
@@ -44,10 +45,10 @@ impl Visit<'_> {
         if is_listed || self.context.replica.database(self.database).is_none_or(|view| !view.is_own(lineage)) {
             return Ok(listing);
         }
-        // If the parent is known, its objects must not count: they may be newer than this lineage by now.
-        let is_other = |name: &ObjectName| name.lineage != lineage && self.view.origin.parent.is_none();
-        let others: Vec<_> = listing.objects.iter().map(|object| object.name).filter(is_other).collect();
+        let others: Vec<_> = listing.objects.iter().map(|it| it.name).filter(|name| name.lineage != lineage).collect();
         let origin = origin_among(&self.context.replica, self.database, self.view, &others);
+        // If the parent is known, its objects must not count: they may be newer than this lineage by now.
+        let origin = v1::Origin { parent: self.view.origin.parent.or(origin.parent), ..origin };
         let creation = store_origin(&*named.destination, self.database, lineage, &origin).await.map_err(failed)?;
         if creation == Creation::AlreadyExists {
             return Ok(listing);
