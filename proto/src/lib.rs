@@ -3,6 +3,7 @@
 
 pub mod checksum;
 pub mod cluster_uuid;
+mod database_key;
 pub mod database_name;
 pub mod file_note;
 pub mod handover;

@@ -227,8 +227,8 @@ impl Driver {
             return Err(End::Unusable("the cluster granted the claim without a lineage".to_owned()));
         }
         let (path, label, shared) = (self.config.path.clone(), self.config.label.clone(), Arc::clone(&self.shared));
-        let (lineage, copy) = (head.lineage, granted.copy);
-        let noted = task::blocking(move || shared.note.claimed(&path, &label, lineage, copy)).await;
+        let (lineage, copy, key) = (head.lineage, granted.copy, granted.key);
+        let noted = task::blocking(move || shared.note.claimed(&path, &label, lineage, copy, key)).await;
         noted.map_err(|error| End::Unusable(error.to_string()))?;
         let page_size = PageSize::new(head.page_size).ok().filter(|size| *size == capture.page_size());
         // Wrong copies are no base for a comparison: everything is shipped.

@@ -41,7 +41,8 @@ impl LocalCopy {
     /// The part of a claim that describes the file.
     pub fn claim(self) -> ClaimRequest {
         let Self { file, note, moved } = self;
-        ClaimRequest { file, noted: note.state, moved, last_state: note.last_state(), ..ClaimRequest::default() }
+        let (noted, last_state, key) = (note.state, note.last_state(), note.key);
+        ClaimRequest { file, noted, moved, last_state, key, ..ClaimRequest::default() }
     }
 
     /// The state that was restored to it as the newest, unless that restore has taken over from the previous writer.

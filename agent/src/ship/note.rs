@@ -9,7 +9,7 @@ use seawall_host::probe::mutant;
 use seawall_proto::FILE_NOTE;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::position::{PageNumber, Position};
-use seawall_proto::v1::{FileNote, Head, State};
+use seawall_proto::v1::{DatabaseKey, FileNote, Head, State};
 
 use crate::capture::with_wal;
 
@@ -36,8 +36,8 @@ pub(super) struct Unnoted {
 
 impl NoteWriter {
     /// Records in the file at `path` that the cluster follows it from now on, in `lineage` and with the number `copy`,
-    /// through the agent with this `label`.
-    pub(super) fn claimed(&self, path: &Path, label: &str, lineage: u64, copy: u64) {
+    /// through the agent with this `label`. If the cluster has no `key`, the file keeps its own.
+    pub(super) fn claimed(&self, path: &Path, label: &str, lineage: u64, copy: u64, key: Option<DatabaseKey>) {
         let _alone = self.writing.lock();
         let generation = self.backlog.lock().generation + 1;
         *self.backlog.lock() = Backlog { generation, state: None };
@@ -47,7 +47,8 @@ impl NoteWriter {
         let is_own = |note: &FileNote| (note.inode, note.created_ns) == (here.inode, here.created_ns);
         let own = claimed_note(path, lineage).filter(is_own).unwrap_or(here);
         let (place, mount, state) = (here.place, here.mount, Some(followed_in(lineage)));
-        write_note(path, &FileNote { copy, state, place, mount, stopped_at: 0, ..own });
+        let key = key.or_else(|| read_note(path).key);
+        write_note(path, &FileNote { copy, state, place, mount, key, stopped_at: 0, ..own });
     }
 
     /// The file has had `state`, and that is sent to the cluster.

@@ -25,14 +25,18 @@ pub(super) fn describe(database: &DatabaseName, other: &OtherCopy, last_known: O
 /// Says what the newest state of a database is and whose, and how far `this` copy is behind, in a sentence without a full
 /// stop. `last_known` is the last state that the copy is known to have had. What is not known is left out.
 pub fn compare_copies(database: &DatabaseName, other: &OtherCopy, this: &str, last_known: Option<&Head>) -> String {
-    let (newest, own) = (other.head.as_ref(), other.found.as_ref().or(last_known));
+    // An encrypted destination shows which state it is, and the note may know when that was committed.
+    let is_noted = |found: &Head| last_known.is_some_and(|it| (it.lineage, it.txid) == (found.lineage, found.txid));
+    let found = other.found.as_ref().filter(|found| found.commit_time_ms != 0 || !is_noted(found));
+    let (newest, own) = (other.head.as_ref(), found.or(last_known));
     let with_lineage = newest.zip(own).is_some_and(|(newest, own)| newest.lineage != own.lineage);
     let whose = if other.agent_label.is_empty() { "another file" } else { &other.agent_label };
     let theirs = match newest {
         Some(newest) if other.is_encrypted => format!(
             "the newest state of `{database}` is {}, shipped from {whose} (the backup is encrypted: with its key, \
-             `seawall history` shows when and where)",
-            state(newest, with_lineage)
+             `seawall history` shows when{})",
+            state(newest, with_lineage),
+            if other.agent_label.is_empty() { " and where" } else { "" }
         ),
         Some(newest) => {
             format!("the newest state of `{database}` is {}, shipped from {whose}", state(newest, with_lineage))
@@ -106,6 +110,8 @@ mod tests {
         );
         assert!(said(None, Some(&head(5, 2, 0))).contains("only known to have reached txid 2, 7 transactions behind"));
         assert!(said(Some(head(5, 9, 70)), None).contains("which has taken over from this file at txid 9"));
+        let encrypted = said(Some(head(5, 8, 0)), Some(&head(5, 8, 10)));
+        assert!(encrypted.contains("this file is at txid 8 (1970-01-01T00:00:10.000Z), 1 transaction"), "{encrypted}");
         assert!(said(None, None).contains("at no known state"));
     }
 

@@ -9,7 +9,7 @@ use chacha20poly1305::{ChaCha20Poly1305, Nonce};
 use sha2::{Digest, Sha256};
 
 use crate::header::{self, HEADER_BYTES, NONCE_BYTES, NotOpened};
-use crate::{Identities, NameKey, Recipients};
+use crate::{Access, NameKey, Opener, Recipients};
 
 /// Bytes of content per chunk; the last chunk may have fewer.
 pub const CHUNK_BYTES: usize = 64 << 10;
@@ -62,19 +62,23 @@ pub struct Sealer {
 }
 
 impl Sealer {
-    /// Starts an object that `recipients` can open. `random` fills its keys. The header also carries `names`, the name
-    /// key of the lineage.
+    /// Starts an object that `recipients` can open, and others if `access` says so. `random` fills its keys.
     ///
     /// # Errors
     /// Those of the `age` crate, which has none for the supported kinds of recipients.
-    pub fn new(
-        recipients: &Recipients,
-        names: Option<NameKey>,
-        random: impl Fn(&mut [u8]),
-    ) -> Result<Self, EncryptError> {
+    pub fn new(recipients: &Recipients, access: Access, random: impl Fn(&mut [u8])) -> Result<Self, EncryptError> {
         let (mut file_key, mut nonce) = ([0; 16], [0; NONCE_BYTES]);
-        random(&mut file_key);
         random(&mut nonce);
+        let names = match access {
+            Access::Private(names) => {
+                random(&mut file_key);
+                names
+            }
+            Access::Shared(names) => {
+                file_key = header::shared_key(names, &nonce);
+                Some(names)
+            }
+        };
         let mut sealed = header::write(recipients, &file_key, names)?;
         sealed.extend_from_slice(&nonce);
         let payload = Payload::new(&file_key, &nonce);
@@ -137,9 +141,9 @@ impl Opened {
     ///
     /// # Errors
     /// [`NotOpened`].
-    pub fn new(beginning: &[u8], identities: &Identities) -> Result<Self, NotOpened> {
-        let (file_key, names) = header::open(beginning, identities)?;
+    pub fn new(beginning: &[u8], opener: Opener<'_>) -> Result<Self, NotOpened> {
         let nonce = beginning.get(HEADER_BYTES - NONCE_BYTES..HEADER_BYTES).ok_or(NotOpened::Damaged)?;
+        let (file_key, names) = header::open(beginning, nonce, opener)?;
         Ok(Self { payload: Payload::new(&file_key, nonce), names })
     }
 
@@ -178,6 +182,7 @@ mod tests {
     use age_core::secrecy::ExposeSecret;
 
     use super::*;
+    use crate::Identities;
 
     const NAMES: NameKey = NameKey(*b"the key of names");
 
@@ -192,7 +197,7 @@ mod tests {
     }
 
     fn seal(recipients: &Recipients, content: &[u8], piece: usize) -> Vec<u8> {
-        let mut sealer = Sealer::new(recipients, Some(NAMES), |buffer| buffer.fill(7)).unwrap();
+        let mut sealer = Sealer::new(recipients, Access::Private(Some(NAMES)), |buffer| buffer.fill(7)).unwrap();
         let mut stored: Vec<u8> = content.chunks(piece).flat_map(|piece| sealer.push(piece)).collect();
         let (rest, digest) = sealer.finish();
         stored.extend(rest);
@@ -221,7 +226,7 @@ mod tests {
                 let keys = std::iter::once(identity as &dyn age::Identity);
                 reader.decrypt(keys).unwrap().read_to_end(&mut found).unwrap();
                 assert!(found == content, "{length}");
-                let opened = Opened::new(&stored, &file_of(identity)).unwrap();
+                let opened = Opened::new(&stored, Opener::Identities(&file_of(identity))).unwrap();
                 assert_eq!(opened.names, NAMES);
                 assert!(opened.read(0, &stored[HEADER_BYTES..], true).unwrap() == content, "{length}");
             }
@@ -233,7 +238,7 @@ mod tests {
         let (identities, recipients) = keys(1);
         let content = content(3 * CHUNK_BYTES);
         let stored = seal(&recipients, &content, usize::MAX);
-        let opened = Opened::new(&stored[..HEADER_BYTES], &file_of(&identities[0])).unwrap();
+        let opened = Opened::new(&stored[..HEADER_BYTES], Opener::Identities(&file_of(&identities[0]))).unwrap();
         let [second, third] = [1, 2].map(|number| stored_chunk(number) as usize);
         assert!(opened.read(1, &stored[second..third], false).unwrap() == content[CHUNK_BYTES..2 * CHUNK_BYTES]);
         assert!(opened.read(2, &stored[third..], false).unwrap() == content[2 * CHUNK_BYTES..]);
@@ -242,20 +247,38 @@ mod tests {
     }
 
     #[test]
+    fn the_key_of_names_opens_only_what_is_shared() {
+        let (identities, recipients) = keys(1);
+        let mut sealer = Sealer::new(&recipients, Access::Shared(NAMES), |buffer| buffer.fill(7)).unwrap();
+        let shared = [sealer.push(b"origin"), sealer.finish().0].concat();
+        for opener in [Opener::NameKey(NAMES), Opener::Identities(&file_of(&identities[0]))] {
+            assert_eq!(
+                Opened::new(&shared, opener).unwrap().read(0, &shared[HEADER_BYTES..], true).unwrap(),
+                b"origin"
+            );
+        }
+        let private = seal(&recipients, b"pages", 10);
+        for (stored, key) in [(shared, NameKey([1; 16])), (private, NAMES)] {
+            assert_eq!(Opened::new(&stored, Opener::NameKey(key)).unwrap_err(), NotOpened::OtherKey);
+        }
+    }
+
+    #[test]
     fn damage_and_strangers_open_nothing() {
         let (identities, recipients) = keys(1);
         let stored = seal(&recipients, &content(1000), usize::MAX);
         let own = file_of(&identities[0]);
+        let own = Opener::Identities(&own);
         let other = file_of(&Identity::generate());
-        assert_eq!(Opened::new(&stored, &other).unwrap_err(), NotOpened::OtherRecipients);
+        assert_eq!(Opened::new(&stored, Opener::Identities(&other)).unwrap_err(), NotOpened::OtherRecipients);
         for byte in 0..stored.len() {
             let mut damaged = stored.clone();
             damaged[byte] ^= 1;
-            let read = Opened::new(&damaged, &own).map(|opened| opened.read(0, &damaged[HEADER_BYTES..], true));
+            let read = Opened::new(&damaged, own).map(|opened| opened.read(0, &damaged[HEADER_BYTES..], true));
             assert!(matches!(read, Err(_) | Ok(None)), "{byte}");
         }
         for length in [0, 10, HEADER_BYTES - 1] {
-            assert!(Opened::new(&stored[..length], &own).is_err());
+            assert!(Opened::new(&stored[..length], own).is_err());
         }
     }
 }

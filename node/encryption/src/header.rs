@@ -13,7 +13,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
-use crate::{Identities, NameKey, Recipients};
+use crate::{NameKey, Opener, Recipients};
 
 /// Bytes before the first chunk of an object: the header and the nonce of the payload.
 pub const HEADER_BYTES: usize = 1024;
@@ -24,6 +24,7 @@ const VERSION: &str = "age-encryption.org/v1\n";
 /// The stanza with the name key. Other age programs ignore it, as the format demands.
 const NAMES: &str = "seawall-names";
 const NAMES_LABEL: &[u8] = b"seawall/names";
+const SHARED_LABEL: &[u8] = b"seawall/shared";
 const END: &str = "---";
 /// ` `, the authentication code in base64, and a line feed.
 const MAC_BYTES: usize = 45;
@@ -37,6 +38,9 @@ pub enum NotOpened {
     /// The object is encrypted for others.
     #[error("none of the identities opens it: it is encrypted for other recipients")]
     OtherRecipients,
+    /// The key of names does not open it.
+    #[error("it is encrypted, and nodes have no key for it")]
+    OtherKey,
 }
 
 /// Writes the header of an object with `file_key`.
@@ -71,8 +75,19 @@ fn push(text: &mut String, stanza: &Stanza) {
     text.push_str(&format!("-> {} {}\n{}\n", stanza.tag, stanza.args.join(" "), BASE64.encode(&stanza.body)));
 }
 
-/// Reads the keys in the header at the beginning of an object.
-pub(crate) fn open(text: &[u8], identities: &Identities) -> Result<([u8; FILE_KEY_BYTES], NameKey), NotOpened> {
+/// The file key of an object with this `nonce` that the key of its `names` opens too.
+pub(crate) fn shared_key(names: NameKey, nonce: &[u8]) -> [u8; FILE_KEY_BYTES] {
+    let mut key = [0; FILE_KEY_BYTES];
+    key.copy_from_slice(&hkdf(nonce, SHARED_LABEL, &names.0)[..FILE_KEY_BYTES]);
+    key
+}
+
+/// Reads the keys in the header at the beginning of an object, which is followed by `nonce`.
+pub(crate) fn open(
+    text: &[u8],
+    nonce: &[u8],
+    opener: Opener<'_>,
+) -> Result<([u8; FILE_KEY_BYTES], NameKey), NotOpened> {
     let text = text.get(..TEXT_BYTES).ok_or(NotOpened::Damaged)?;
     let mut rest = text.strip_prefix(VERSION.as_bytes()).ok_or(NotOpened::Damaged)?;
     let mut stanzas: Vec<Stanza> = Vec::new();
@@ -86,9 +101,14 @@ pub(crate) fn open(text: &[u8], identities: &Identities) -> Result<([u8; FILE_KE
     if rest.len() != END.len() + MAC_BYTES {
         return Err(NotOpened::Damaged);
     }
-    let unwrapped = identities.iter().find_map(|identity| identity.unwrap_stanzas(&stanzas)?.ok());
-    let file_key = *unwrapped.ok_or(NotOpened::OtherRecipients)?.expose_secret();
-    code_of(&file_key, authentic).verify_slice(&code).map_err(|_| NotOpened::Damaged)?;
+    let (file_key, mismatch) = match opener {
+        Opener::Identities(identities) => {
+            let unwrapped = identities.iter().find_map(|identity| identity.unwrap_stanzas(&stanzas)?.ok());
+            (*unwrapped.ok_or(NotOpened::OtherRecipients)?.expose_secret(), NotOpened::Damaged)
+        }
+        Opener::NameKey(names) => (shared_key(names, nonce), NotOpened::OtherKey),
+    };
+    code_of(&file_key, authentic).verify_slice(&code).map_err(|_| mismatch)?;
     let names = stanzas.iter().find(|stanza| stanza.tag == NAMES).ok_or(NotOpened::Damaged)?;
     let names = aead_decrypt(&hkdf(&[], NAMES_LABEL, &file_key), 16, &names.body);
     let names = names.ok().and_then(|names| names.try_into().ok()).ok_or(NotOpened::Damaged)?;

@@ -5,8 +5,8 @@ use std::fmt;
 use aes::Aes128;
 use aes::cipher::{BlockCipherDecrypt, BlockCipherEncrypt, KeyInit};
 
-/// Encrypts the checksums in the object names of one lineage. Otherwise anyone who guesses a database's content could
-/// confirm the guess from the names alone.
+/// Encrypts the checksums in the object names of a lineage, and of those that continue it. Otherwise anyone who guesses
+/// a database's content could confirm the guess from the names alone.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct NameKey(pub [u8; 16]);
 

@@ -14,7 +14,7 @@ use seawall_proto::position::{Lineage, Txid};
 use seawall_proto::v1::{ClaimRequest, State};
 use seawall_replica::consensus::Replica;
 use seawall_replica::state::DatabaseView;
-use seawall_server::fanout::{CopyStatus, FollowedCopy, has_gone_on, newer_copy};
+use seawall_server::fanout::{CopyStatus, FollowedCopy, has_gone_on, newer_copy, with_key};
 use seawall_server::node::Node;
 use seawall_server::restore::SearchScope;
 use seawall_server::service::ingest::{is_same_place, may_follow, other_copy};
@@ -75,7 +75,7 @@ impl<F: AsyncFn() -> bool> Judge<'_, F> {
         if is_blank(path).await.unwrap_or(false) {
             return Verdict::Replaceable;
         }
-        let (replica, destinations) = (self.node.replica(), self.node.destinations().list());
+        let (replica, destinations) = (self.node.replica(), with_key(&self.node.destinations().list(), claim.key));
         let view = replica.database(name).filter(|view| view.head.txid > 0);
         if let Some(view) = &view {
             // The agent still checks that the content is no earlier state.
@@ -117,7 +117,7 @@ impl<F: AsyncFn() -> bool> Judge<'_, F> {
         // A new file does not wait for the other machines.
         let may_be_known = followed.is_some() || restored.is_some() || replica.database(name).is_some();
         let view = if may_be_known && (self.is_current)().await { replica.database(name) } else { None };
-        let destinations = self.node.destinations().list();
+        let destinations = with_key(&self.node.destinations().list(), claim.key);
         match (view, followed, restored) {
             (Some(view), ..) if view.head.txid > 0 => status_in(replica, name, view, claim),
             (Some(view), ..) if is_same_place(&view, claim) => CopyStatus::Current,

@@ -319,7 +319,7 @@ fn encrypted_destinations_are_enough_to_refuse_a_copy_from_before_two_losses() {
         if is_last {
             let refusal = assert_refused(&mut cluster, &old);
             assert!(refusal.contains("the newest state of `app` is txid"), "{refusal}");
-            assert!(refusal.contains("with its key, `seawall history` shows when and where"), "{refusal}");
+            assert!(refusal.contains("/app.db (the backup is encrypted"), "the host is missing: {refusal}");
         }
         application::write(&original, SEED, Some(5));
         cluster.move_database(original.clone());

@@ -278,6 +278,7 @@ impl Ingest for Node {
                     cluster_time_ms,
                     nodes: Vec::new(),
                     copy: 0,
+                    key: None,
                 })
             }
         } else {

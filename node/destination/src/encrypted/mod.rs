@@ -1,5 +1,6 @@
 //! Encrypts everything that is created at a destination, and decrypts it for those who have an identity.
 
+mod digests;
 mod names;
 mod reading;
 mod sealing;
@@ -10,45 +11,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::FutureExt;
-use futures::future::{self, BoxFuture};
 use parking_lot::Mutex;
-use seawall_encryption::{Identities, Recipients, content_size, stored_size};
-use seawall_host::time;
-use sha2::{Digest, Sha256};
+use seawall_encryption::{Access, Identities, NameKey, NotOpened, Opener, Recipients, content_size, stored_size};
 
+pub use self::digests::{Pace, Sealed};
 pub use self::names::AgreedKeys;
-use self::names::{History, Names, Stored, digest_of, history_of, is_fence, stored_prefix};
-use self::sealing::{hex, seal, seal_streaming};
+use self::names::{History, Names, Stored, digest_of, has_checksum, history_of, is_fence, is_shared, stored_prefix};
+use self::sealing::{seal, seal_streaming};
 use super::{ByteStream, Creation, Destination, DestinationError, ListedObject};
 
-/// An object without a digest may still be on its way. After this long, the digest is looked for again.
-const DIGEST_GRACE: std::time::Duration = std::time::Duration::from_secs(2);
-/// The size of the pieces in which objects are read to verify their digests, in bytes.
-const PIECE_BYTES: u64 = 1 << 20;
 /// How many keys of a history are looked for. It should have only one.
 const MAX_KEYS: usize = 4;
 /// How many objects of a history are tried for the key of its names.
 const TRIED: usize = 16;
 
-/// How an object compares with the digest that was stored with it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Sealed {
-    /// Every byte is as it was stored.
-    Whole,
-    /// It has changed, or has no digest.
-    Damaged(String),
-    /// It is stored in plain text, so its content proves itself.
-    Plain,
-}
-
-/// Waits until this many bytes may be read.
-pub type Pace<'a> = &'a (dyn Fn(u64) -> BoxFuture<'static, ()> + Send + Sync);
-
 /// A destination with encryption.
 ///
 /// With recipients, every new object is encrypted for them. Writing needs no identity, so somebody who takes over a
-/// node cannot read the history. Nodes verify objects by their digests.
+/// node cannot read the history. Nodes verify objects by their digests. With the key of its names, they can read what
+/// describes a history: origins, handovers and page hashes.
 pub struct EncryptedDestination {
     inner: Arc<dyn Destination>,
     recipients: Option<Recipients>,
@@ -83,6 +64,27 @@ impl EncryptedDestination {
         self.names.agree(keys);
     }
 
+    /// The same place, as a node sees it that has this `key` for all names.
+    #[must_use]
+    pub fn with_key(&self, key: NameKey) -> Self {
+        let told_of_plain = AtomicBool::new(true);
+        let keyed = Self { told_of_plain, ..Self::to_write(Arc::clone(&self.inner), self.recipients.clone()) };
+        keyed.agree(Box::new(move |_, _| Some(key)));
+        keyed
+    }
+
+    /// Who may open the new object `name`.
+    fn access_to(&self, name: &str) -> Result<Access, DestinationError> {
+        let key = self.names.key_of(name).map_err(|cause| self.unavailable(&format!("create {name}"), cause))?;
+        Ok(key.filter(|_| is_shared(name)).map_or(Access::Private(key), Access::Shared))
+    }
+
+    /// What this side can open the object `name` with.
+    fn opener_of(&self, name: &str) -> Option<Opener<'_>> {
+        let key = || self.names.key_of(name).ok()?.filter(|_| is_shared(name)).map(Opener::NameKey);
+        self.identities.as_ref().map(Opener::Identities).or_else(key)
+    }
+
     fn refused(&self, action: &str, cause: impl ToString) -> DestinationError {
         let (destination, action) = (self.inner.url().to_owned(), action.to_owned());
         DestinationError::Refused { destination, action, cause: cause.to_string() }
@@ -95,107 +97,6 @@ impl EncryptedDestination {
 
     fn stored(&self, name: &str) -> Result<String, DestinationError> {
         self.names.stored(name).map_err(|cause| self.unavailable(&format!("find {name}"), cause))
-    }
-
-    /// Compares every byte of an object with its digest. This needs no identity.
-    ///
-    /// # Errors
-    /// The destination's.
-    pub async fn verify(&self, name: &str, pace: Pace<'_>) -> Result<Sealed, DestinationError> {
-        let stored = self.stored(name)?;
-        let Some(expected) = self.digest(&stored).await? else {
-            return match self.inner.read(&stored, 0, 1).await {
-                Ok(_) => Ok(Sealed::Damaged("it has no digest: its upload was interrupted".to_owned())),
-                Err(DestinationError::NotFound { .. }) => self.inner.read(name, 0, 1).await.map(|_| Sealed::Plain),
-                Err(error) => Err(error),
-            };
-        };
-        let found = self.sha256(&stored, pace).await?;
-        if expected == found {
-            return Ok(Sealed::Whole);
-        }
-        Ok(Sealed::Damaged(format!("its SHA-256 is {found}, not {expected}")))
-    }
-
-    /// The SHA-256 of a stored object.
-    async fn sha256(&self, stored: &str, pace: Pace<'_>) -> Result<String, DestinationError> {
-        let (mut digest, mut offset) = (Sha256::new(), 0);
-        loop {
-            pace(PIECE_BYTES).await;
-            let piece = self.inner.read(stored, offset, PIECE_BYTES).await?;
-            digest.update(&piece);
-            offset += piece.len() as u64;
-            if (piece.len() as u64) < PIECE_BYTES {
-                return Ok(hex(&digest.finalize()));
-            }
-        }
-    }
-
-    /// The digest of an object. `None` if it still has none after a while.
-    async fn digest(&self, stored: &str) -> Result<Option<String>, DestinationError> {
-        for is_last in [false, true] {
-            match self.inner.read(&digest_of(stored), 0, 64).await {
-                Ok(digest) => return Ok(Some(String::from_utf8_lossy(&digest).into_owned())),
-                Err(DestinationError::NotFound { .. }) if is_last => {}
-                Err(DestinationError::NotFound { .. }) => match self.inner.read(stored, 0, 1).await {
-                    Ok(_) => time::sleep(DIGEST_GRACE).await,
-                    Err(DestinationError::NotFound { .. }) => return Ok(None),
-                    Err(error) => return Err(error),
-                },
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(None)
-    }
-
-    /// Stores the digest of an object that was `created`, or makes sure that an existing object has one.
-    async fn finish(
-        &self,
-        stored: &str,
-        created: Result<Creation, DestinationError>,
-        digest: Option<String>,
-    ) -> Result<Creation, DestinationError> {
-        let unanswered = self.unanswered.lock().remove(stored);
-        let (creation, digest) = match (created, digest) {
-            (Ok(Creation::Created), Some(digest)) => (Creation::Created, digest),
-            (Ok(_), _) => match unanswered {
-                // The last attempt seemed to fail, but did create the object.
-                Some(digest) if self.sha256(stored, &|_| future::ready(()).boxed()).await? == digest => {
-                    (Creation::AlreadyExists, digest)
-                }
-                _ if self.digest(stored).await?.is_some() => return Ok(Creation::AlreadyExists),
-                _ => {
-                    // Nobody relies on this object: an upload has succeeded only once the digest exists.
-                    self.inner.delete(stored).await?;
-                    let cause = "an interrupted upload had left an incomplete object there, which is now deleted";
-                    return Err(self.unavailable(&format!("create {stored}"), cause));
-                }
-            },
-            (Err(error), digest) => {
-                self.unanswered.lock().extend(digest.map(|digest| (stored.to_owned(), digest)));
-                return Err(error);
-            }
-        };
-        if let Err(error) = self.leave_digest(stored, &digest).await {
-            self.unanswered.lock().insert(stored.to_owned(), digest);
-            return Err(error);
-        }
-        Ok(creation)
-    }
-
-    async fn leave_digest(&self, stored: &str, digest: &str) -> Result<(), DestinationError> {
-        let name = digest_of(stored);
-        let file = stored.rsplit('/').next().unwrap_or(stored);
-        // The format of `sha256sum -c`.
-        let line = Bytes::from(format!("{digest}  {file}\n"));
-        if self.inner.create(&name, vec![line.clone()]).await? == Creation::AlreadyExists
-            && self.inner.read(&name, 0, line.len() as u64).await? != line
-        {
-            // It belongs to an earlier object, which was deleted.
-            self.inner.delete(&name).await?;
-            self.inner.create(&name, vec![line]).await?;
-        }
-        Ok(())
     }
 
     /// An object as readers see it.
@@ -265,9 +166,8 @@ impl Destination for EncryptedDestination {
         let Some(recipients) = self.recipients.as_ref().filter(|_| !is_fence(name)) else {
             return self.inner.create(name, parts).await;
         };
-        let stored = self.stored(name)?;
-        let key = self.names.key_of(name).map_err(|cause| self.unavailable(&format!("create {name}"), cause))?;
-        let (content, digest) = seal(recipients.clone(), key, parts)
+        let (access, stored) = (self.access_to(name)?, self.stored(name)?);
+        let (content, digest) = seal(recipients.clone(), access, parts)
             .await
             .map_err(|cause| self.unavailable(&format!("encrypt {name}"), cause))?;
         let created = self.inner.create(&stored, content).await;
@@ -283,9 +183,8 @@ impl Destination for EncryptedDestination {
         let Some(recipients) = &self.recipients else {
             return self.inner.create_streaming(name, size_hint, content).await;
         };
-        let stored = self.stored(name)?;
-        let key = self.names.key_of(name).map_err(|cause| self.unavailable(&format!("create {name}"), cause))?;
-        let (content, digest) = seal_streaming(recipients, key, content)
+        let (access, stored) = (self.access_to(name)?, self.stored(name)?);
+        let (content, digest) = seal_streaming(recipients, access, content)
             .map_err(|cause| self.unavailable(&format!("encrypt {name}"), cause))?;
         let created = self.inner.create_streaming(&stored, size_hint.map(stored_size), content).await;
         let digest = digest.lock().take();
@@ -296,23 +195,22 @@ impl Destination for EncryptedDestination {
         if is_fence(name) {
             return self.inner.read(name, offset, length).await;
         }
-        let candidates = self.names.candidates(name);
-        if let Some(read) = self.read_one_of(&candidates, offset, length).await {
+        if let Some(read) = self.read_opened(name, offset, length).await {
             return read;
         }
         // It may be older than the encryption.
         match self.inner.read(name, offset, length).await {
-            Err(error @ DestinationError::NotFound { .. }) if self.identities.is_some() && candidates.is_empty() => {
+            Err(error @ DestinationError::NotFound { .. })
+                if self.identities.is_some() && self.names.candidates(name).is_empty() =>
+            {
                 // Listing the object finds the key for its name.
                 self.list(name).await?;
-                self.read_one_of(&self.names.candidates(name), offset, length).await.unwrap_or(Err(error))
+                self.read_opened(name, offset, length).await.unwrap_or(Err(error))
             }
             Err(error @ DestinationError::NotFound { .. }) if self.recipients.is_some() => {
                 // Nodes cannot read it: does it exist?
                 match self.inner.read(&self.stored(name)?, 0, 1).await {
-                    Ok(_) => {
-                        Err(self.refused(&format!("read {name}"), "it is encrypted, and nodes have no private key"))
-                    }
+                    Ok(_) => Err(self.refused(&format!("read {name}"), NotOpened::OtherKey)),
                     Err(DestinationError::NotFound { .. }) => Err(error),
                     Err(error) => Err(error),
                 }
@@ -364,7 +262,7 @@ impl Destination for EncryptedDestination {
             let is_late = history_of(&object.name).is_some_and(|history| late.contains(&history));
             let shown = self.shown(object).filter(|shown| is_late && shown.encrypted);
             if let Some(Shown { object, .. }) = shown
-                && object.name.ends_with(".seg")
+                && has_checksum(&object.name)
                 && object.name.starts_with(prefix)
             {
                 see(object);

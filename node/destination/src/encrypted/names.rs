@@ -10,18 +10,25 @@ use parking_lot::Mutex;
 use seawall_encryption::NameKey;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::object_name::{ObjectName, number_of_fence};
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::handover::Handover;
+use seawall_proto::hash_list::HashListName;
+use seawall_proto::object_name::{lineage_of_origin, number_of_fence};
+use seawall_proto::position::Lineage;
 
 const ENCRYPTED: &str = ".age";
 const DIGEST: &str = ".sha256";
 /// The length of `<first>-<last>-`, which is the same in stored and in plain names.
 const NUMBERS: usize = 34;
+/// The same for the `<txid>-` of a list of page hashes.
+const LIST_NUMBERS: usize = 17;
+/// The length of a checksum in a name, plain and encrypted.
+const PLAIN_DIGITS: usize = 16;
+const HIDDEN_DIGITS: usize = 32;
 
 /// A history of a database. Each has its own key.
 pub(super) type History = (DatabaseName, Lineage);
 
-/// Returns the key that the cluster agreed on for the names of a lineage.
+/// Returns the key that the cluster agreed on for the names of a lineage, or that another cluster's lineage may have.
 pub type AgreedKeys = Box<dyn Fn(&DatabaseName, Lineage) -> Option<NameKey> + Send + Sync>;
 
 /// What a stored name stands for.
@@ -53,16 +60,47 @@ pub(super) fn history_of(name: &str) -> Option<History> {
     Some((database.parse().ok()?, rest.split_once('/')?.0.parse().ok()?))
 }
 
-/// A segment's database and its name below that.
-fn segment_of(name: &str) -> Option<(&str, ObjectName)> {
-    let (database, rest) = name.split_once("/@")?;
-    Some((database, format!("@{rest}").parse().ok()?))
+/// The name of an object below its database, from the `@` on; empty if it has none.
+fn below(name: &str) -> &str {
+    name.find("/@").map_or("", |slash| &name[slash + 1..])
 }
 
 /// Whether an object is a fence. These are never encrypted: clusters without an identity must be able to read each
 /// other's.
 pub(super) fn is_fence(name: &str) -> bool {
-    name.split_once("/@").is_some_and(|(_, rest)| number_of_fence(&format!("@{rest}")).is_some())
+    number_of_fence(below(name)).is_some()
+}
+
+/// Whether the key of its names opens an object, because a cluster needs it to continue a history.
+pub(super) fn is_shared(name: &str) -> bool {
+    let name = below(name);
+    lineage_of_origin(name).is_some() || name.parse::<Handover>().is_ok() || name.parse::<HashListName>().is_ok()
+}
+
+/// Whether the plain name of an object has a checksum.
+pub(super) fn has_checksum(name: &str) -> bool {
+    Parts::of(name, PLAIN_DIGITS).is_some()
+}
+
+/// The name of a segment, `…-TXID-CHECKSUM.seg`, or of a list of page hashes, `…/hashes/TXID-CHECKSUM-PAGESIZE`.
+struct Parts<'a> {
+    /// Everything up to the end of the txid.
+    before: &'a str,
+    txid: u64,
+    /// Plain or encrypted.
+    checksum: u128,
+    after: &'a str,
+}
+
+impl<'a> Parts<'a> {
+    /// `None` if `name` has no checksum with that many `digits`.
+    fn of(name: &'a str, digits: usize) -> Option<Self> {
+        let is_list = below(name).contains("/hashes/");
+        let (front, after) = name.split_at(if is_list { name.rfind('-')? } else { name.strip_suffix(".seg")?.len() });
+        let (before, checksum) = front.rsplit_once('-').filter(|(_, checksum)| checksum.len() == digits)?;
+        let txid = u64::from_str_radix(before.rsplit(['-', '/']).next()?, 16).ok()?;
+        Some(Self { before, txid, checksum: u128::from_str_radix(checksum, 16).ok()?, after })
+    }
 }
 
 /// The name of the digest of the object that is stored as `stored`.
@@ -74,7 +112,8 @@ pub(super) fn digest_of(stored: &str) -> String {
 /// plain ones after the transaction numbers.
 pub(super) fn stored_prefix(prefix: &str) -> &str {
     let file = prefix.rfind('/').map_or(0, |slash| slash + 1);
-    if prefix[..file].contains("/@") { prefix.get(..file + NUMBERS).unwrap_or(prefix) } else { prefix }
+    let numbers = if prefix[..file].ends_with("/hashes/") { LIST_NUMBERS } else { NUMBERS };
+    if prefix[..file].contains("/@") { prefix.get(..file + numbers).unwrap_or(prefix) } else { prefix }
 }
 
 impl Names {
@@ -109,24 +148,23 @@ impl Names {
     /// The name under which the object `name` is stored encrypted.
     ///
     /// # Errors
-    /// As [`Names::key_of`].
+    /// As [`Names::key_of`], if it has a checksum.
     pub(super) fn stored(&self, name: &str) -> Result<String, String> {
-        self.key_of(name)?;
+        if has_checksum(name) {
+            self.key_of(name)?;
+        }
         Ok(self.candidates(name).swap_remove(0))
     }
 
     /// The names under which the object `name` may be stored encrypted: one for each known key of its history.
     pub(super) fn candidates(&self, name: &str) -> Vec<String> {
-        let Some((database, object)) = segment_of(name) else { return vec![format!("{name}{ENCRYPTED}")] };
-        let Some(history) = history_of(name) else { return Vec::new() };
-        let ObjectName { lineage, first: Txid(first), last: Txid(last), checksum_after, .. } = object;
-        let folder = object.folder();
-        let hidden = self.keys(&history).into_iter().map(|key| key.hide(checksum_after.0, last));
-        hidden
-            .map(|hidden| {
-                format!("{database}/@{lineage}/{folder}/{first:016x}-{last:016x}-{hidden:032x}.seg{ENCRYPTED}")
-            })
-            .collect()
+        let Some((history, Parts { before, txid, checksum, after })) =
+            history_of(name).zip(Parts::of(name, PLAIN_DIGITS))
+        else {
+            return vec![format!("{name}{ENCRYPTED}")];
+        };
+        let hidden = self.keys(&history).into_iter().map(|key| key.hide(checksum as u64, txid));
+        hidden.map(|hidden| format!("{before}-{hidden:032x}{after}{ENCRYPTED}")).collect()
     }
 
     /// What the stored name `stored` stands for.
@@ -135,15 +173,12 @@ impl Names {
             return Stored::Digest;
         }
         let Some(name) = stored.strip_suffix(ENCRYPTED) else { return Stored::Plain };
-        let hidden = || {
-            let (numbers, hidden) = name.strip_suffix(".seg")?.rsplit_once('-')?;
-            let last = u64::from_str_radix(numbers.rsplit_once('-')?.1, 16).ok()?;
-            let hidden = u128::from_str_radix(Some(hidden).filter(|digits| digits.len() == 32)?, 16).ok()?;
-            Some((history_of(name)?, numbers, last, hidden))
+        let Some((history, parts)) = history_of(name).zip(Parts::of(name, HIDDEN_DIGITS)) else {
+            return Stored::Encrypted(name.to_owned());
         };
-        let Some((history, numbers, last, hidden)) = hidden() else { return Stored::Encrypted(name.to_owned()) };
-        let shown = |checksum| format!("{numbers}-{}.seg", Checksum(checksum));
-        match self.keys(&history).into_iter().find_map(|key| key.reveal(hidden, last)) {
+        let Parts { before, txid, checksum: hidden, after } = parts;
+        let shown = |checksum| format!("{before}-{}{after}", Checksum(checksum));
+        match self.keys(&history).into_iter().find_map(|key| key.reveal(hidden, txid)) {
             Some(checksum) => Stored::Encrypted(shown(checksum)),
             None => Stored::Foreign(shown((hidden >> 64) as u64), history),
         }
@@ -152,9 +187,12 @@ impl Names {
 
 #[cfg(test)]
 mod tests {
+    use seawall_proto::object_name::ObjectName;
+
     use super::*;
 
     const SEGMENT: &str = "tenants/acme/@7/0/0000000000000001-000000000000000a-00000000000000ff.seg";
+    const LIST: &str = "tenants/acme/@7/hashes/000000000000000a-00000000000000ff-4096";
 
     fn names() -> Names {
         let names = Names::default();
@@ -180,20 +218,31 @@ mod tests {
     }
 
     #[test]
+    fn a_list_of_hashes_hides_its_checksum_too_and_only_segments_are_private() {
+        let stored = names().stored(LIST).unwrap();
+        assert!(stored.ends_with("-4096.age") && !stored.contains("00000000000000ff"), "{stored}");
+        assert_eq!(names().read(&stored), Stored::Encrypted(LIST.to_owned()));
+        assert!(is_shared(LIST) && is_shared("a/hashes/b/@7/origin"));
+        assert!(!is_shared(SEGMENT) && !is_shared("a/@7/something-new") && !is_shared("origin"));
+    }
+
+    #[test]
     fn without_its_key_a_name_says_all_but_the_checksum() {
         let stored = names().stored(SEGMENT).unwrap();
         let Stored::Foreign(name, (database, lineage)) = Names::default().read(&stored) else { panic!("{stored}") };
         assert_eq!((database.as_str(), lineage), ("tenants/acme", Lineage(7)));
-        assert!(segment_of(&name).is_some_and(|(_, name)| name.last.0 == 10 && name.checksum_after.0 != 0xff));
+        assert!(below(&name).parse().is_ok_and(|name: ObjectName| name.last.0 == 10 && name.checksum_after.0 != 0xff));
         assert!(Names::default().stored(SEGMENT).unwrap_err().contains("tenants/acme@7"));
     }
 
     #[test]
     fn whatever_begins_with_a_prefix_is_among_what_is_listed() {
-        let stored = names().stored(SEGMENT).unwrap();
-        for end in 0..=SEGMENT.len() {
-            let prefix = stored_prefix(&SEGMENT[..end]);
-            assert!(stored.starts_with(prefix) && SEGMENT[..end].starts_with(prefix), "{prefix}");
+        for name in [SEGMENT, LIST] {
+            let stored = names().stored(name).unwrap();
+            for end in 0..=name.len() {
+                let prefix = stored_prefix(&name[..end]);
+                assert!(stored.starts_with(prefix) && name[..end].starts_with(prefix), "{prefix}");
+            }
         }
         let odd = "a/rather-long-name-of-a-database-that-has-more-than-34-letters";
         assert_eq!(stored_prefix(odd), odd);

@@ -1,8 +1,8 @@
-//! Reading encrypted objects with an identity.
+//! Reading encrypted objects.
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, future, stream};
-use seawall_encryption::{CHUNK_BYTES, HEADER_BYTES, Identities, NotOpened, Opened, stored_chunk};
+use seawall_encryption::{CHUNK_BYTES, HEADER_BYTES, Identities, NotOpened, Opened, Opener, stored_chunk};
 
 use super::names::History;
 use super::{EncryptedDestination, Unknown};
@@ -44,28 +44,28 @@ impl EncryptedDestination {
                 Err(DestinationError::NotFound { .. }) => continue,
                 read => read?,
             };
-            match Opened::new(&beginning, identities) {
+            match Opened::new(&beginning, Opener::Identities(identities)) {
                 Ok(opened) => {
                     self.names.learn(history, opened.names);
                     return Ok(());
                 }
                 Err(error @ NotOpened::OtherRecipients) => return Err(self.refused(&format!("read {stored}"), error)),
-                Err(NotOpened::Damaged) => {}
+                Err(NotOpened::Damaged | NotOpened::OtherKey) => {}
             }
         }
         Ok(())
     }
 
-    /// Reads a part of the first of these objects that exists. `None` if none does, or if there is no identity.
-    pub(super) async fn read_one_of(
+    /// Reads a part of the encrypted object `name`. `None` if it does not exist, or if nothing here could open it.
+    pub(super) async fn read_opened(
         &self,
-        stored: &[String],
+        name: &str,
         offset: u64,
         length: u64,
     ) -> Option<Result<Bytes, DestinationError>> {
-        let identities = self.identities.as_ref()?;
-        for stored in stored {
-            match self.read_encrypted(identities, stored, offset, length).await {
+        let opener = self.opener_of(name)?;
+        for stored in self.names.candidates(name) {
+            match self.read_encrypted(opener, &stored, offset, length).await {
                 Err(DestinationError::NotFound { .. }) => {}
                 read => return Some(read),
             }
@@ -75,7 +75,7 @@ impl EncryptedDestination {
 
     async fn read_encrypted(
         &self,
-        identities: &Identities,
+        opener: Opener<'_>,
         stored: &str,
         offset: u64,
         length: u64,
@@ -94,7 +94,7 @@ impl EncryptedDestination {
             future::try_join(self.inner.read(stored, 0, header), rest).await?
         };
         let refused = |cause: NotOpened| self.refused(&format!("read {stored}"), cause);
-        let opened = Opened::new(&beginning, identities).map_err(refused)?;
+        let opened = Opened::new(&beginning, opener).map_err(refused)?;
         let is_end = (sealed.len() as u64) < until - from;
         let content = opened.read(first, &sealed, is_end);
         let content = Bytes::from(content.ok_or_else(|| self.refused(&format!("read {stored}"), "it is damaged"))?);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
-use seawall_encryption::{NameKey, Recipients, Sealer};
+use seawall_encryption::{Access, Recipients, Sealer};
 use seawall_host::{random, task};
 
 use super::super::ByteStream;
@@ -25,11 +25,11 @@ pub(super) fn hex(bytes: &[u8]) -> String {
 /// Encrypts `parts`. Returns the object and its SHA-256.
 pub(super) async fn seal(
     recipients: Recipients,
-    names: Option<NameKey>,
+    access: Access,
     parts: Vec<Bytes>,
 ) -> Result<(Vec<Bytes>, String), String> {
     let sealed = task::blocking(move || {
-        let mut sealer = Sealer::new(&recipients, names, random::fill).map_err(|error| error.to_string())?;
+        let mut sealer = Sealer::new(&recipients, access, random::fill).map_err(|error| error.to_string())?;
         let mut sealed: Vec<Bytes> = parts.into_iter().map(|part| sealer.push(&part).into()).collect();
         let (rest, digest) = sealer.finish();
         sealed.push(rest.into());
@@ -41,10 +41,10 @@ pub(super) async fn seal(
 /// Encrypts `content` while it is read.
 pub(super) fn seal_streaming(
     recipients: &Recipients,
-    names: Option<NameKey>,
+    access: Access,
     content: ByteStream,
 ) -> Result<(ByteStream, LateDigest), String> {
-    let sealer = Sealer::new(recipients, names, random::fill).map_err(|error| error.to_string())?;
+    let sealer = Sealer::new(recipients, access, random::fill).map_err(|error| error.to_string())?;
     let digest = LateDigest::default();
     let late = Arc::clone(&digest);
     let sealed = stream::unfold((content, Some(sealer), late), |(mut content, sealer, late)| async move {

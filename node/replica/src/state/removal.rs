@@ -65,10 +65,13 @@ impl ClusterState {
     }
 
     /// The key that encrypts the checksums in the names of a lineage's objects, also if the database was removed.
+    /// For another cluster's lineage, it is the database's own, which may have been inherited from there.
     pub fn name_key(&self, name: &DatabaseName, lineage: Lineage) -> Option<[u8; 16]> {
-        match self.databases.get(name).filter(|database| database.head.lineage == lineage.0) {
-            Some(database) => database.name_key,
-            None => self.removed.get(&(name.clone(), lineage))?.name_key,
+        let database = self.databases.get(name);
+        let is_current = database.is_some_and(|database| database.head.lineage == lineage.0);
+        match self.removed.get(&(name.clone(), lineage)).filter(|_| !is_current) {
+            Some(removed) => removed.name_key,
+            None => database?.name_key,
         }
     }
 

@@ -27,7 +27,7 @@ const LABEL_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CopyStatus {
     /// The history went on from it to another copy, whose agent has this label. The label is empty if it is not known,
-    /// as at an encrypted destination.
+    /// as at an encrypted destination whose key the copy lacks.
     Superseded(String),
     /// Nothing is known against it.
     Current,
@@ -112,7 +112,7 @@ impl<'a> FollowedCopy<'a> {
     ) -> Option<Answer<'n>> {
         let handovers = time::timeout_at(deadline, self.handovers(&*named.destination, database)).await.ok()??;
         let deadline = deadline + STATE_TIMEOUT;
-        let visible = time::timeout_at(deadline, Visible::at(named, database)).await.ok().flatten();
+        let visible = time::timeout_at(deadline, Visible::at(named, database)).await.ok().and_then(Result::ok);
         let continued_by = match &visible {
             Some(visible) => self.continued_by(visible, deadline).await,
             None => None,
@@ -143,14 +143,15 @@ impl<'a> FollowedCopy<'a> {
         let listing = &visible.listing;
         let newest =
             listing.newest(When::Newest).filter(|it| *it != self.lineage && !mutant("later-lineages-ignored"))?;
-        if visible.is_encrypted() {
+        if visible.is_opaque {
             // Without origins, any later lineage may continue this one.
             return (newest > self.lineage).then(String::new);
         }
         let origin = listing.origins.get(&newest).filter(|origin| origin.copy != 0)?;
         let is_here = origin.agent_label == shown_label(&self.claim.agent_label) && self.claim.moved.is_none();
         let is_other = origin.copy != self.copy || !is_here && !mutant("duplicate-followed-after-loss");
-        let is_later = listing.line_of(newest).contains(&self.lineage);
+        // The origins in between may be unreadable, but only a lineage of the same descent has this copy's key.
+        let is_later = listing.line_of(newest).contains(&self.lineage) || visible.is_encrypted && newest > self.lineage;
         let has_fork = async || time::timeout_at(deadline, visible.has_fork()).await.unwrap_or(false);
         (is_other && is_later && !has_fork().await).then(|| origin.agent_label.clone())
     }

@@ -22,8 +22,9 @@ use super::merge::create;
 use super::page_hashes::MIN_DATABASE_BYTES;
 use super::upload::{UploadError, Uploaded, count, prove};
 use super::uploader_context::UploaderContext;
+use super::visible::Visible;
 use crate::restore::plan::{Goal, Plan};
-use crate::restore::{Chains, SourceObject, list_segments, origin_of};
+use crate::restore::{Chains, Listing, SourceObject};
 
 /// The hashes are read in pieces of this size.
 const PIECE_BYTES: u64 = 4 << 20;
@@ -104,17 +105,15 @@ async fn find(
     (copy, most): (&SegmentRecord, u64),
 ) -> Result<Found, DestinationError> {
     let (place, database) = (&*context.limits.destination.destination, &context.target.database);
-    if place.encryption().is_some() {
-        let is_continued = origin.parent.is_some();
-        return Ok(if is_continued { Found::Useless("nodes cannot read it") } else { Found::Nothing });
+    let Visible { listing: Listing { mut objects, origins, .. }, is_opaque, .. } =
+        Visible::at(&context.limits.destination, database).await?;
+    if is_opaque {
+        return Ok(Found::Useless("it is encrypted, and the database's file has not brought the key"));
     }
-    let here = Arc::from(place.url());
     // A database of that name may have been removed, and its objects are still being deleted.
     let removed = context.log.removed().into_iter().filter(|it| it.name == *database && it.at_destinations);
     let removed: Vec<Lineage> = removed.map(|it| it.lineage).collect();
-    let listed = list_segments(place, database).await?.into_iter();
-    let listed = listed.filter(|(name, _)| !removed.contains(&name.lineage));
-    let objects: Vec<SourceObject> = listed.map(|(name, size)| SourceObject::listed(&here, name, size)).collect();
+    objects.retain(|object| !removed.contains(&object.name.lineage));
     let chains = Chains::new(&objects, |_| true);
     let is_usable = |state: &Position| {
         let plan = chains.plan(state.lineage, None, Goal::Exactly(state.txid));
@@ -138,7 +137,7 @@ async fn find(
     let parent = match noted {
         Some(noted) => noted.lineage,
         // Without a note in the database's file, the same machine and path say that it is the same database.
-        None => match origin_of(place, database, newest).await {
+        None => match origins.get(&newest) {
             Some(other) if other.agent_label == origin.agent_label => newest,
             _ => return Ok(Found::Nothing),
         },
@@ -155,10 +154,12 @@ async fn find(
     let Some(list) = lists.max_by_key(|list| list.state.txid) else {
         return Ok(Found::Useless("it has no page hashes of a state that can be restored quickly"));
     };
-    Ok(match read(place, &format!("{database}/{list}")).await? {
-        hashes if sum(&hashes) == list.state.checksum => Found::State(list.state, Some(hashes)),
-        _ => Found::Useless("its page hashes are damaged"),
-    })
+    match read(place, &format!("{database}/{list}")).await {
+        Ok(hashes) if sum(&hashes) == list.state.checksum => Ok(Found::State(list.state, Some(hashes))),
+        // A damaged list cannot be decrypted.
+        Ok(_) | Err(DestinationError::Refused { .. }) => Ok(Found::Useless("its page hashes are damaged")),
+        Err(error) => Err(error),
+    }
 }
 
 /// Through how many lineages a plan leads.

@@ -29,9 +29,9 @@ pub async fn has_gone_on(
 }
 
 async fn has_gone_on_at(named: &NamedDestination, database: &DatabaseName, state: State) -> Option<bool> {
-    let (lineage, visible) = (Lineage(state.lineage), Visible::at(named, database).await?);
+    let (lineage, visible) = (Lineage(state.lineage), Visible::at(named, database).await.ok()?);
     let listing = &visible.listing;
-    if visible.is_encrypted() {
+    if visible.is_opaque {
         return Some(last_object(listing, lineage)?.name.last.0 > state.txid);
     }
     let newest = visible.newest()?.name;
@@ -59,7 +59,7 @@ pub async fn newer_copy(
 }
 
 async fn details_at(named: &NamedDestination, database: &DatabaseName, checksum: Option<u64>) -> Option<OtherCopy> {
-    let visible = Visible::at(named, database).await?;
+    let visible = Visible::at(named, database).await.ok()?;
     let (listing, newest) = (&visible.listing, visible.newest()?);
     let lineage = newest.name.lineage;
     let head = Some(visible.head_of(newest).await);
@@ -72,7 +72,7 @@ async fn details_at(named: &NamedDestination, database: &DatabaseName, checksum:
         Some(origin) => shown_label(&origin.agent_label),
         None => String::new(),
     };
-    Some(OtherCopy { agent_label, head, found, is_encrypted: visible.is_encrypted() })
+    Some(OtherCopy { agent_label, head, found, is_encrypted: visible.is_encrypted })
 }
 
 fn last_with(listing: &Listing, lineage: Lineage, checksum: u64) -> Option<&SourceObject> {

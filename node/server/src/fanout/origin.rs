@@ -6,7 +6,6 @@ use bytes::Bytes;
 use prost::Message;
 use seawall_destination::{Creation, Destination, DestinationError, NamedDestination, Sealed, missing_above};
 use seawall_host::probe::mutant;
-use seawall_host::random;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::{ObjectName, origin_name};
@@ -17,6 +16,7 @@ use seawall_replica::state::DatabaseView;
 
 use super::fence::{FenceStatus, ensure_fence, fence_of};
 use super::handovers::RecordedCopy;
+use super::name_key::agree_on_key;
 use super::upload::{UploadError, unpaced};
 use super::{CommittedLog, FanoutOptions, page_hashes};
 use crate::restore::plan::{Goal, plan};
@@ -39,16 +39,6 @@ pub(super) struct Introduction {
     pub(super) hashed_bytes: u64,
     /// The copy of the database that the cluster follows, as far as the destination knows.
     pub(super) copy: RecordedCopy,
-}
-
-/// Has the cluster agree on the key that encrypts the names of the database's objects at encrypted destinations.
-async fn agree_on_names(log: &Arc<dyn CommittedLog>, database: &DatabaseName) -> Result<(), UploadError> {
-    let mut key = vec![0; 16];
-    random::fill(&mut key);
-    let name_keys = vec![v1::NameKey { database: database.to_string(), key: key.into() }];
-    let progress = v1::ProgressCommand { name_keys, ..v1::ProgressCommand::default() };
-    let agreed = log.propose(v1::Command { command: Some(Command::Progress(progress)) }).await;
-    agreed.map(drop).map_err(|error| UploadError::Log(std::io::Error::other(error)))
 }
 
 /// Records at a destination where the database's lineage comes from, before this leader uploads its first object.
@@ -89,8 +79,8 @@ pub(super) async fn record_origin(
     if matches!(fence_status, Some(FenceStatus::Moved(_))) {
         return Ok(Introduction { fence_status, ..Introduction::default() });
     }
-    if destination.encryption().is_some() && view.name_key.is_none() {
-        agree_on_names(log, database).await?;
+    if destination.encryption().is_some() {
+        agree_on_key(&**log, database, None).await.map_err(|error| UploadError::Log(std::io::Error::other(error)))?;
     }
     let names = list_names(destination, database).await?;
     let hashed_bytes = page_hashes::last_uploaded(&names, lineage);
@@ -126,7 +116,7 @@ pub(super) async fn record_origin(
     }
     let others: Vec<ObjectName> = others.into_iter().map(|(name, _)| name).collect();
     let fence = fence_status.as_ref().map_or(0, FenceStatus::own);
-    let origin = v1::Origin { fence, ..origin_among(&**log, database, &view, &others) };
+    let origin = v1::Origin { fence, ..origin_among(&**log, destination, database, &view, &others) };
     if is_new && origin.parent.is_none() {
         warn_of_namesake(destination, database, &others, &view.origin).await;
     }
@@ -134,18 +124,22 @@ pub(super) async fn record_origin(
     Ok(Introduction { fence_status, is_useless, hashed_bytes, copy })
 }
 
-/// The origin of the database's lineage, for a destination that has these objects of `others`.
+/// The origin of the database's lineage, for a `destination` that has these objects of `others`.
 pub(crate) fn origin_among(
     log: &dyn CommittedLog,
+    destination: &dyn Destination,
     database: &DatabaseName,
     view: &DatabaseView,
     others: &[ObjectName],
 ) -> v1::Origin {
-    let first = log.segments(database, Lineage(view.head.lineage), Txid::NONE, 1).pop();
+    let lineage = Lineage(view.head.lineage);
+    let first = log.segments(database, lineage, Txid::NONE, 1).pop();
     let begins_with = first.filter(|record| record.first == Txid(1)).map(|record| record.checksum_after);
     let parent = parent(view.origin.parent, begins_with, others).filter(|_| !mutant("parent-not-named"));
     let found = found(parent, view.origin.found, others);
-    v1::Origin { parent, found, cluster_uuid: log.cluster_uuid(), ..view.origin.clone() }
+    let first_checksum = begins_with.filter(|_| parent.is_none()).unwrap_or_default().0;
+    let key = destination.encryption().and_then(|_| log.name_key(database, lineage)).map(Into::into);
+    v1::Origin { parent, found, first_checksum, key, cluster_uuid: log.cluster_uuid(), ..view.origin.clone() }
 }
 
 /// How far the `parent` has come among `others`, or the newest of them if it is not there. The database's file may have

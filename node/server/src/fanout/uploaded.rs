@@ -8,7 +8,7 @@ use seawall_proto::v1::{ClaimRequest, Head};
 use super::visible::Visible;
 use crate::restore::last_object;
 
-/// The states of a lineage at destinations. Encrypted ones only show txids: checksums are meaningless there.
+/// The states of a lineage at destinations. Encrypted ones show no times, and without the key only txids.
 #[derive(Debug)]
 pub(super) struct Uploaded {
     last: Txid,

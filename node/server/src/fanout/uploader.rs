@@ -340,12 +340,10 @@ impl Uploader {
         Ok(uploaded)
     }
 
-    /// Begins to upload the hashes of the database's pages. Nodes cannot read those of encrypted destinations.
+    /// Begins to upload the hashes of the database's pages.
     fn upload_hashes(&mut self) {
-        if self.context.limits.destination.destination.encryption().is_none() {
-            self.recorded_origin.hashed_bytes = self.database_bytes;
-            self.hashes = Some(HashUpload::begin(&self.context, self.progress.lineage, self.progress.watermark));
-        }
+        self.recorded_origin.hashed_bytes = self.database_bytes;
+        self.hashes = Some(HashUpload::begin(&self.context, self.progress.lineage, self.progress.watermark));
     }
 
     /// Logs a failed upload. Call it before the error is recorded: the same one again is no news.

@@ -2,38 +2,42 @@
 
 use std::sync::Arc;
 
-use seawall_destination::NamedDestination;
+use seawall_destination::{DestinationError, NamedDestination};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::v1::Head;
 
-use crate::restore::{
-    DestinationSource, Listing, RestoreSource, SearchScope, SourceObject, When, competing_lineages, last_object,
-    list_segments, time_of_state,
-};
+use crate::restore::{DestinationSource, Listing, SourceObject, When, competing_lineages, last_object, time_of_state};
 
-/// The objects of a database at one destination. If that is encrypted, nodes see only lineages and txids: no origins,
-/// no times, and checksums that mean nothing.
+/// The objects of a database at one destination.
+///
+/// If that is encrypted, nodes see no times, and only the lineages for which they have the key. If the last to begin is
+/// not among these, they see all of them, but [only as txids](Self::is_opaque).
 pub(super) struct Visible {
     pub(super) listing: Listing,
-    /// `None` if the destination is encrypted.
-    source: Option<DestinationSource>,
+    source: DestinationSource,
+    pub(super) is_encrypted: bool,
+    /// There are no origins, and the checksums mean nothing.
+    pub(super) is_opaque: bool,
 }
 
 impl Visible {
-    /// `None` if the destination cannot be listed.
-    pub(super) async fn at(named: &NamedDestination, database: &DatabaseName) -> Option<Self> {
-        if named.destination.encryption().is_none() {
-            let source = DestinationSource::new(Arc::clone(&named.destination), database.clone());
-            return Some(Self { listing: source.list(SearchScope::Narrow).await.ok()?, source: Some(source) });
+    /// # Errors
+    /// The destination cannot be listed.
+    pub(super) async fn at(named: &NamedDestination, database: &DatabaseName) -> Result<Self, DestinationError> {
+        let source = DestinationSource::new(Arc::clone(&named.destination), database.clone());
+        let (mut listing, is_encrypted) = (source.listing().await?, named.destination.encryption().is_some());
+        let has_key = |object: &SourceObject| {
+            // An origin from before the encryption has none.
+            listing.origins.get(&object.name.lineage).is_some_and(|origin| origin.key.is_some())
+        };
+        let last = listing.objects.iter().max_by_key(|object| object.name.lineage);
+        let is_opaque = is_encrypted && last.is_some_and(|last| !has_key(last));
+        if is_opaque {
+            listing = Listing { objects: listing.objects, ..Listing::default() };
+        } else if is_encrypted {
+            listing.objects.retain(has_key);
         }
-        let url = Arc::from(named.destination.url());
-        let segments = list_segments(&*named.destination, database).await.ok()?.into_iter();
-        let objects = segments.map(|(name, size)| SourceObject::listed(&url, name, size)).collect();
-        Some(Self { listing: Listing { objects, ..Listing::default() }, source: None })
-    }
-
-    pub(super) const fn is_encrypted(&self) -> bool {
-        self.source.is_none()
+        Ok(Self { listing, source, is_encrypted, is_opaque })
     }
 
     /// The object that leads to the newest state.
@@ -43,7 +47,10 @@ impl Visible {
 
     /// When the state that `object` leads to was committed, in milliseconds since 1970; `None` if that cannot be read.
     pub(super) async fn commit_time_ms(&self, object: &SourceObject) -> Option<i64> {
-        Some(time_of_state(self.source.as_ref()?, object, object.name.last).await.ok()?.0)
+        if self.is_encrypted {
+            return None;
+        }
+        Some(time_of_state(&self.source, object, object.name.last).await.ok()?.0)
     }
 
     /// The state that `object` leads to, for display.
@@ -54,7 +61,6 @@ impl Visible {
 
     /// Whether a restore would have to ask which lineage is meant, as far as a node can tell.
     pub(super) async fn has_fork(&self) -> bool {
-        let Some(source) = &self.source else { return false };
-        !competing_lineages(source, &self.listing, When::Newest).await.is_empty()
+        !self.is_opaque && !competing_lineages(&self.source, &self.listing, When::Newest).await.is_empty()
     }
 }

@@ -23,8 +23,22 @@ pub(crate) fn add_origins(known: &mut Origins, more: Origins) {
                 std::mem::swap(&mut other, &mut origin);
             }
             origin.outlived_by = origin.outlived_by.max(other.outlived_by);
+            origin.key = origin.key.or(other.key);
         }
         known.insert(lineage, origin);
+    }
+}
+
+/// Names the parents that clusters could not find among the `segments` of one destination, because these are encrypted
+/// and the file had no note: the last state that they found there, or an earlier one, that equals their first.
+pub(super) fn find_parents(origins: &mut Origins, segments: &[(ObjectName, u64)]) {
+    for origin in origins.values_mut().filter(|origin| origin.parent.is_none() && origin.first_checksum != 0) {
+        let found = origin.found.unwrap_or_default();
+        let same = segments.iter().filter(|(name, _)| name.checksum_after.0 == origin.first_checksum);
+        let same = same.map(|(name, _)| (name.lineage.0, name.last.0));
+        let newest = same.filter(|state| *state <= (found.lineage, found.txid)).max();
+        let checksum = origin.first_checksum;
+        origin.parent = newest.map(|(lineage, txid)| v1::State { lineage, txid, checksum, fenced: false });
     }
 }
 
@@ -214,6 +228,19 @@ mod tests {
             add_origins(&mut one, other);
             assert_eq!(one[&Lineage(2)].outlived_by, 1, "one destination is enough");
         }
+    }
+
+    #[test]
+    fn a_reader_finds_the_parent_by_content_among_what_was_there_before() {
+        let segments = [(1, 3, 30), (1, 5, 30), (1, 6, 60), (1, 7, 70), (2, 1, 30), (3, 1, 30)];
+        let segments = segments.map(|(lineage, last, checksum)| (object(lineage, last, checksum).name, 1));
+        let parent = |first_checksum| {
+            let found = Some(v1::State { lineage: 1, txid: 6, ..v1::State::default() });
+            let mut origins = [(Lineage(2), v1::Origin { found, first_checksum, ..v1::Origin::default() })].into();
+            find_parents(&mut origins, &segments);
+            origins[&Lineage(2)].parent.map(|parent| (parent.lineage, parent.txid))
+        };
+        assert_eq!([30, 60, 70, 99].map(parent), [Some((1, 5)), Some((1, 6)), None, None]);
     }
 
     #[test]

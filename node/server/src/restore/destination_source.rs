@@ -17,7 +17,7 @@ use seawall_proto::position::{Lineage, Position};
 use seawall_proto::v1;
 use seawall_replica::state::MAX_LABEL_BYTES;
 
-use super::ancestry::{Origins, bridge_gaps, find_survivors};
+use super::ancestry::{Origins, bridge_gaps, find_parents, find_survivors};
 use super::source::{ByteStream, Listing, PartRead, RestoreSource, SearchScope, SourceError, SourceObject};
 
 /// The length of one ranged read where an object is streamed, in bytes.
@@ -122,6 +122,7 @@ pub(crate) async fn list_all(
     // All of them, however many there are: a restore has to know which lineage continues which.
     let read: Vec<_> = stream::iter(lineages).map(read).buffer_unordered(ORIGINS_AT_ONCE).collect().await;
     let mut origins: Origins = read.into_iter().flatten().collect();
+    find_parents(&mut origins, &segments);
     let mut ends = BTreeMap::new();
     for (name, _) in &segments {
         let end = ends.entry(name.lineage).or_insert(name.last);
@@ -164,17 +165,7 @@ impl RestoreSource for DestinationSource {
     }
 
     fn list(&self, _breadth: SearchScope) -> BoxFuture<'_, Result<Listing, SourceError>> {
-        async move {
-            let known = self.origins.lock().clone();
-            let segments = list_all(self.destination.as_ref(), &self.database, &known).await;
-            let (segments, origins) = segments.map_err(|error| self.unusable(&error))?;
-            self.origins.lock().clone_from(&origins);
-            let objects = segments.into_iter().map(|(name, size)| SourceObject::listed(&self.origin, name, size));
-            let fenced = origins.iter().filter(|(_, origin)| origin.fence > 0);
-            let fences = vec![fenced.map(|(lineage, origin)| (*lineage, origin.fence)).collect()];
-            Ok(Listing { objects: objects.collect(), origins, fences, ..Listing::default() })
-        }
-        .boxed()
+        async move { self.listing().await.map_err(|error| self.unusable(&error)) }.boxed()
     }
 
     fn list_after(&self, reached: Position) -> BoxFuture<'_, Result<Listing, SourceError>> {
@@ -212,6 +203,17 @@ impl RestoreSource for DestinationSource {
 }
 
 impl DestinationSource {
+    /// What [`RestoreSource::list`] returns, but with the destination's own errors.
+    pub(crate) async fn listing(&self) -> Result<Listing, DestinationError> {
+        let known = self.origins.lock().clone();
+        let (segments, origins) = list_all(self.destination.as_ref(), &self.database, &known).await?;
+        self.origins.lock().clone_from(&origins);
+        let objects = segments.into_iter().map(|(name, size)| SourceObject::listed(&self.origin, name, size));
+        let fenced = origins.iter().filter(|(_, origin)| origin.fence > 0);
+        let fences = vec![fenced.map(|(lineage, origin)| (*lineage, origin.fence)).collect()];
+        Ok(Listing { objects: objects.collect(), origins, fences, ..Listing::default() })
+    }
+
     fn unusable(&self, error: &DestinationError) -> SourceError {
         SourceError::Unusable { origin: self.origin.to_string(), cause: error.to_string() }
     }

@@ -28,13 +28,13 @@ pub(super) async fn read_note(path: &Path) -> FileNote {
     FileNote::from_attribute(task::blocking(move || local::attribute(&path, FILE_NOTE)).await.ok().flatten())
 }
 
-/// The note of a file that has the `restored` state. It takes the number of the file that it has `replaced`.
+/// The note of a file that has the `restored` state. It takes the number and the key of the file that it has `replaced`.
 ///
 /// If it `is_newest`, it is like a duplicate that was made after a clean stop, and out of date after the next commit.
 /// Otherwise, somebody has chosen to do without later commits.
 pub(super) fn note_after(replaced: FileNote, restored: Position, is_newest: bool, fenced: bool) -> FileNote {
-    let note =
-        FileNote { copy: replaced.copy, state: Some(State { fenced, ..noted(restored) }), ..FileNote::default() };
+    let state = Some(State { fenced, ..noted(restored) });
+    let note = FileNote { copy: replaced.copy, key: replaced.key, state, ..FileNote::default() };
     if is_newest { FileNote { place: replaced.place, stopped_at: restored.txid.0, ..note } } else { note }
 }
 

@@ -3,6 +3,7 @@
 use futures::future::{BoxFuture, Either, select};
 use seawall_host::time::Instant;
 use seawall_host::{disk, process};
+use seawall_proto::v1::FileNote;
 
 use super::assemble::Assembly;
 use super::error::RestoreError;
@@ -102,7 +103,8 @@ async fn carry_out(
             // A copy that follows its source does not stay at this state.
             let is_newest = options.when == When::Newest && options.lineage.is_none() && notes.is_none();
             let note = note_after(replaced, restored.position, is_newest, is_settled);
-            let _ = write_note(&options.output, note).await;
+            let key = search.listing.origins.get(&restored.position.lineage).and_then(|origin| origin.key);
+            let _ = write_note(&options.output, FileNote { key: key.or(note.key), ..note }).await;
             Ok(Outcome::Restored(Restored { duration: started.elapsed(), ..restored }))
         }
         Err(error) => {

@@ -208,7 +208,8 @@ impl Shared {
                 let nodes = self.replica.member_addresses();
                 let copy = file.map_or(0, |file| file.copy);
                 let head = Some(v1::Head { wal: head.wal.filter(|_| is_same_file), ..head });
-                Ok(Outcome::Granted(Granted { epoch: epoch.0, head, cluster_time_ms, nodes, copy }))
+                let key = self.key_for(&database, request.key).await?;
+                Ok(Outcome::Granted(Granted { epoch: epoch.0, head, cluster_time_ms, nodes, copy, key }))
             }
             Ok(Applied::Refused { message, .. }) => Err(Status::failed_precondition(message)),
             Ok(applied) => Err(Status::internal(format!("a claim was answered with {applied:?}"))),

@@ -60,7 +60,11 @@ impl Uploader {
     /// transaction shows it.
     pub(super) fn has_begun(&self) -> bool {
         let view = self.context.log.database(&self.context.target.database);
-        view.is_some_and(|view| view.origin.parent.is_some() || view.head.txid > 0)
+        // The claim brings the key, in a second step.
+        let needs_key = self.context.limits.destination.destination.encryption().is_some();
+        view.is_some_and(|view| {
+            view.head.txid > 0 || view.origin.parent.is_some() && (view.name_key.is_some() || !needs_key)
+        })
     }
 
     /// Records at the destination where the lineage comes from.

@@ -9,11 +9,12 @@ use seawall_proto::v1;
 use seawall_proto::v1::claim_response::OtherCopy;
 use seawall_replica::consensus::Replica;
 use seawall_replica::state::DatabaseView;
+use tonic::Status;
 
 use super::Shared;
 use super::copy_rules::{is_acceptable, is_same_file, is_same_place};
 use super::last_change::last_change;
-use crate::fanout::{CopyStatus, FollowedCopy, newer_copy};
+use crate::fanout::{CopyStatus, FollowedCopy, agree_on_key, newer_copy, with_key};
 
 /// Records to read at a time in search of a state.
 const RECORDS_AT_A_TIME: usize = 1000;
@@ -71,7 +72,7 @@ impl Shared {
             return None;
         }
         if let Some(copy) = FollowedCopy::of(claim).filter(|_| !mutant("handovers-ignored")) {
-            let destinations = self.fanout.destinations().list();
+            let destinations = with_key(&self.fanout.destinations().list(), claim.key);
             match copy.status(&destinations, database).await {
                 // The agent asks again, with a checksum.
                 CopyStatus::Superseded(_) if claim.checksum.is_none() => return Some(OtherCopy::default()),
@@ -88,6 +89,20 @@ impl Shared {
             }
         }
         claim.is_superseded.then(OtherCopy::default)
+    }
+
+    /// The key for the note of a file that the cluster follows from now on. If the cluster needs one and has none, it
+    /// takes the one that the file has `noted`, so that it can continue the history at encrypted destinations.
+    pub(super) async fn key_for(
+        &self,
+        database: &DatabaseName,
+        noted: Option<v1::DatabaseKey>,
+    ) -> Result<Option<v1::DatabaseKey>, Status> {
+        if self.fanout.destinations().list().iter().any(|named| named.destination.encryption().is_some()) {
+            let agreed = agree_on_key(&self.replica, database, noted).await;
+            agreed.map_err(|error| Status::unavailable(format!("{error}; claim again")))?;
+        }
+        Ok(self.replica.database(database).and_then(|view| view.name_key).map(Into::into))
     }
 }
 

@@ -37,7 +37,7 @@ impl Visit<'_> {
         if self.expected.watermark == Txid::NONE || mutant("lost-origin-not-replaced") {
             return Ok(listing);
         }
-        // Nodes cannot read an encrypted one, so it is only lost if it is not listed.
+        // Nodes cannot read every encrypted one, so it is only lost if it is not listed.
         let path = format!("{}/{}", self.database, origin_name(lineage));
         let failed = |error: DestinationError| VerifyError::Destination(error.to_string());
         let is_listed = !named.destination.list(&path).await.map_err(failed)?.is_empty();
@@ -46,7 +46,7 @@ impl Visit<'_> {
             return Ok(listing);
         }
         let others: Vec<_> = listing.objects.iter().map(|it| it.name).filter(|name| name.lineage != lineage).collect();
-        let origin = origin_among(&self.context.replica, self.database, self.view, &others);
+        let origin = origin_among(&self.context.replica, &*named.destination, self.database, self.view, &others);
         // If the parent is known, its objects must not count: they may be newer than this lineage by now.
         let origin = v1::Origin { parent: self.view.origin.parent.or(origin.parent), ..origin };
         let creation = store_origin(&*named.destination, self.database, lineage, &origin).await.map_err(failed)?;

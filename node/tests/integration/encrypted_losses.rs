@@ -1,0 +1,116 @@
+//! A history at encrypted destinations goes on after the loss of its cluster, although nodes have no private key.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use seawall_node::destination::{Destination, FileDestination, ListedObject};
+
+use crate::lineages::SEED;
+use crate::support::application::{self, Contents};
+use crate::support::encryption::IDENTITY;
+use crate::support::{Cluster, seawall, stdout, wait_for};
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// Enough for the database to have page hashes at its destinations.
+const FILLER_BYTES: u64 = 5_000_000;
+
+/// A node with encrypted destinations, which have a database with `filler` bytes of noise.
+fn shipped(filler: u64) -> (Cluster, PathBuf) {
+    let mut cluster = Cluster::new(1, "");
+    cluster.replace_destination("name: one,", "name: one, verify-interval: 2s,");
+    cluster.encrypt_destinations();
+    fs::write(cluster.path("key.txt"), IDENTITY).unwrap();
+    let database = cluster.ship();
+    let fill = format!("CREATE TABLE filler (bytes BLOB); INSERT INTO filler VALUES (randomblob({filler}))");
+    rusqlite::Connection::open(&database).unwrap().execute_batch(&fill).unwrap();
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    (cluster, database)
+}
+
+/// Loses the cluster, and returns the lineage in which a new one continues with `database`, after some `commits`.
+fn lose_and_continue(cluster: &mut Cluster, database: &Path, commits: i64) -> String {
+    cluster.take_agent().kill();
+    cluster.lose_nodes();
+    application::write(database, SEED, Some(commits));
+    cluster.move_database(database.to_owned());
+    cluster.start_nodes();
+    cluster.start_agent();
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.sync("app", "all", "10s").unwrap()["lineage"].as_str().unwrap().to_owned()
+}
+
+/// What the first destination stores below `prefix`.
+fn stored(cluster: &Cluster, prefix: &str) -> Vec<ListedObject> {
+    seawall_host::real::install();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(FileDestination::new(&cluster.path("one")).list(prefix)).unwrap()
+}
+
+/// Waits until the page hashes of a lineage are stored, and returns where.
+fn hashes(cluster: &Cluster, lineage: &str) -> PathBuf {
+    let mut digest = None;
+    wait_for("the page hashes", TIMEOUT, || {
+        let lists = stored(cluster, &format!("app/@{lineage}")).into_iter().filter(|it| it.name.contains("/hashes/"));
+        digest = lists.filter_map(|object| Some(object.name.strip_suffix(".sha256")?.to_owned())).next_back();
+        digest.is_some()
+    });
+    cluster.path("one").join(digest.unwrap())
+}
+
+fn uploaded_bytes(cluster: &Cluster, lineage: &str) -> u64 {
+    stored(cluster, &format!("app/@{lineage}/")).iter().map(|object| object.size).sum()
+}
+
+/// Restores from the first destination, and checks that this gives that many `commits`.
+fn restore(cluster: &Cluster, commits: i64) -> PathBuf {
+    let source = format!("file://{}/app", cluster.path("one").display());
+    let restored = cluster.restore(&source, &["--identity", cluster.path("key.txt").to_str().unwrap()]).unwrap();
+    Contents::read(&restored).unwrap().assert_equals(&Contents::after(SEED, commits), &source);
+    restored
+}
+
+#[test]
+fn only_the_difference_is_uploaded_unless_the_page_hashes_are_damaged() {
+    let (mut cluster, database) = shipped(FILLER_BYTES);
+    hashes(&cluster, "");
+    let second = lose_and_continue(&mut cluster, &database, 5);
+    assert!(uploaded_bytes(&cluster, &second) < FILLER_BYTES / 10);
+    // The nodes verify the objects of the lost cluster that they build on, by their digests.
+    wait_for("a verification", TIMEOUT, || {
+        let status = stdout(&seawall(["status", "--json", "--cluster", &cluster.addresses()]));
+        let status: serde_json::Value = serde_json::from_str(&status).unwrap();
+        let verification = &status["databases"][0]["destinations"][0]["verification"];
+        verification["ok"] == true && verification["txid"].as_u64() > Some(0)
+    });
+
+    // A restore passes the key on too.
+    hashes(&cluster, &second);
+    let restored = cluster.path("restored-app.db");
+    fs::rename(restore(&cluster, 5), &restored).unwrap();
+    let third = lose_and_continue(&mut cluster, &restored, 5);
+    assert!(uploaded_bytes(&cluster, &third) < FILLER_BYTES / 10);
+    restore(&cluster, 10);
+
+    let list = hashes(&cluster, &third);
+    let mut damaged = fs::read(&list).unwrap();
+    *damaged.last_mut().unwrap() ^= 1;
+    fs::remove_file(&list).unwrap();
+    fs::write(&list, damaged).unwrap();
+    let fourth = lose_and_continue(&mut cluster, &restored, 5);
+    assert!(uploaded_bytes(&cluster, &fourth) > FILLER_BYTES);
+    restore(&cluster, 15);
+}
+
+#[test]
+fn a_copy_without_a_note_continues_the_state_that_it_equals() {
+    let (mut cluster, database) = shipped(1);
+    application::write(&database, SEED, Some(5));
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    let copy = cluster.path("copy.db");
+    fs::write(&copy, fs::read(restore(&cluster, 5)).unwrap()).unwrap();
+    lose_and_continue(&mut cluster, &copy, 0);
+    application::write(&copy, SEED, Some(5));
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    restore(&cluster, 10);
+}
