@@ -22,19 +22,21 @@ use crate::random::Stream;
 use crate::stage::Stage;
 use crate::world;
 
-/// The share of runs in which the second cluster continues the first one, which goes on too.
-const OFFSHOOT: f64 = 0.5;
-/// How far the clocks of such a second cluster are ahead at most.
-const MAX_AHEAD: Duration = Duration::from_secs(7_200);
 /// After this time, a cluster has recorded at the destinations that it has started.
 const KNOWN: Duration = Duration::from_secs(1);
 /// Each cluster reports the other within this time, which is enough for several verifications.
 const NOTICED: Duration = Duration::from_secs(120);
 
-/// Plays both clusters, from the loss of the previous one to the final comparison.
-pub(super) async fn live(lost: Arc<Stage>, mut legacy: Legacy, directory: Arc<TemporaryDirectory>) {
+/// Plays both clusters, from the loss of the previous one to the final comparison. If the second is an `offshoot`, it
+/// continues the first one instead of the lost one, with clocks that are so far ahead.
+pub(super) async fn live(
+    lost: Arc<Stage>,
+    mut legacy: Legacy,
+    directory: Arc<TemporaryDirectory>,
+    offshoot: Option<Duration>,
+) {
     let seen: Vec<usize> = lost.cluster.buckets().iter().map(|bucket| bucket.journal().len()).collect();
-    let both = match begin(&lost, &directory).await {
+    let both = match begin(&lost, &directory, offshoot).await {
         Ok(both) => both,
         Err(error) => return world::current().violate("the simulator can begin two clusters", error.to_string()),
     };
@@ -68,16 +70,16 @@ pub(super) async fn live(lost: Arc<Stage>, mut legacy: Legacy, directory: Arc<Te
 }
 
 /// Starts both clusters. The second has copies of the databases, from before the loss or from the first cluster's time.
-async fn begin(lost: &Stage, directory: &TemporaryDirectory) -> anyhow::Result<[Arc<Stage>; 2]> {
+async fn begin(
+    lost: &Stage,
+    directory: &TemporaryDirectory,
+    offshoot: Option<Duration>,
+) -> anyhow::Result<[Arc<Stage>; 2]> {
     let world = world::current();
-    let (is_offshoot, ahead, pauses) = world.draw(Stream::Faults, |random| {
-        let pauses = [(); 2].map(|()| random.duration(Duration::ZERO..Duration::from_secs(5)));
-        (random.chance(OFFSHOOT), random.duration(Duration::ZERO..MAX_AHEAD), pauses)
-    });
+    let pause = || world.draw(Stream::Faults, |random| random.duration(Duration::ZERO..Duration::from_secs(5)));
     let first = set_up_again(lost, "node", |host| Ok(host.application.clone()))?;
-    if is_offshoot {
-        lost.fault_counts.note("offshoot-with-clocks-ahead", || format!("by {ahead:?}"));
-        start(&first, pauses[0]).await;
+    if offshoot.is_some() {
+        start(&first, pause()).await;
         finale::heals(&first).await;
         for host in &first.hosts {
             host.application.stop().await;
@@ -86,18 +88,18 @@ async fn begin(lost: &Stage, directory: &TemporaryDirectory) -> anyhow::Result<[
     }
     let second = set_up_again(lost, "other-node", |host| {
         let copy = host.application.copy(world.add_machine("other-application"), directory)?;
-        if is_offshoot {
+        if offshoot.is_some() {
             host.application.sources().iter().zip(copy.sources()).try_for_each(|(from, to)| note_lineage(from, to))?;
         }
         Ok(Arc::new(copy))
     })?;
-    if is_offshoot {
+    if let Some(ahead) = offshoot {
         second.cluster.nodes().iter().for_each(|node| world.jump_clock(node.machine, true, ahead));
         first.hosts.iter().for_each(|host| host.start_application());
     } else {
-        start(&first, pauses[0]).await;
+        start(&first, pause()).await;
     }
-    start(&second, pauses[1]).await;
+    start(&second, pause()).await;
     Ok([first, second])
 }
 

@@ -30,6 +30,10 @@ use crate::world;
 
 /// The share of runs in which two clusters follow the last one at the same time, instead of a single one.
 const SIDE_BY_SIDE: f64 = 0.3;
+/// The share of these in which the second continues the first, which goes on too.
+const OFFSHOOT: f64 = 0.5;
+/// How far the clocks of a cluster are from those of the one before it, at most.
+const MAX_SKEW: Duration = Duration::from_secs(7_200);
 /// The share of losses before or during which a database has moved to another host.
 const MOVED: f64 = 0.5;
 /// How much earlier than the others the agent of an old copy starts: enough for an election and a claim.
@@ -79,7 +83,13 @@ pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
         first.fault_counts.note("cluster-lost", || format!("{followers} follow it"));
         if follower == followers && side_by_side {
             first.fault_counts.note("clusters-side-by-side", String::new);
-            return side_by_side::live(stage, legacy, directory).await;
+            let offshoot = world::current().draw(Stream::Faults, |random| {
+                random.chance(OFFSHOOT).then(|| random.duration(Duration::ZERO..MAX_SKEW))
+            });
+            if let Some(ahead) = offshoot {
+                first.fault_counts.note("offshoot-with-clocks-ahead", || format!("by {ahead:?}"));
+            }
+            return side_by_side::live(stage, legacy, directory, offshoot).await;
         }
         stage = match set_up_again(&stage, "node", |host| Ok(host.application.clone())) {
             Ok(next) => next,
@@ -146,11 +156,7 @@ async fn live(stage: Arc<Stage>, legacy: &Legacy, old_copy: Option<DatabaseConfi
     let world = world::current();
     let (alone, life, behind) = world.draw(Stream::Faults, |random| {
         let alone = random.duration(Duration::from_secs(1)..Duration::from_secs(4));
-        let behind = if random.chance(0.5) {
-            random.duration(Duration::ZERO..Duration::from_secs(7_200))
-        } else {
-            Duration::ZERO
-        };
+        let behind = if random.chance(0.5) { random.duration(Duration::ZERO..MAX_SKEW) } else { Duration::ZERO };
         (alone, random.duration(Duration::from_secs(1)..Duration::from_secs(8)), behind)
     });
     stage.hosts.iter().for_each(|host| host.start_application());

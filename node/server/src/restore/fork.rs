@@ -30,7 +30,7 @@ pub(crate) async fn competing_lineages(source: &dyn RestoreSource, listing: &Lis
         // Ignore an object that cannot be read: if the restore needs it, the restore will report it.
         let time = times::of_state(source, last, last.name.last).await.ok();
         let has_outlived = |next: &Lineage| {
-            // The times help where the destination was away when the next one began.
+            // The origin may have been stored late, or by a version that did not record what it found.
             listing.origins.get(next).is_some_and(|origin| origin.outlived_by == lineage.0)
                 || time.is_some_and(|time| time.0 > next.began_ms())
         };
@@ -98,9 +98,10 @@ fn continued_at(listing: &Listing, lineage: Lineage, parent: v1::State) -> Txid 
 
 /// Whether `next` continues the lineage that ends with `last` from its very end.
 fn has_all_of(listing: &Listing, next: Lineage, last: &SourceObject) -> bool {
-    let parent = listing.origins.get(&next).and_then(|origin| origin.parent.as_ref());
+    // The upload of the state that it began with may have arrived after its origin.
+    let has_it = |parent: v1::State| last.name.last <= continued_at(listing, next, parent).max(Txid(parent.txid));
     // Numbered lineages do not say when they began.
-    parent.is_some_and(|parent| last.name.last <= Txid(parent.txid)) || next.began_ms() == 0
+    listing.origins.get(&next).and_then(|origin| origin.parent).is_some_and(has_it) || next.began_ms() == 0
 }
 
 /// The object that leads to the newest state of a lineage.
@@ -150,6 +151,18 @@ mod tests {
         let listing = Listing { objects, origins, ..Listing::default() };
         let missed = |(lineage, txid)| missed_after(&listing, (Lineage(lineage), Txid(txid)));
         assert_eq!([(1, 1), (1, 2), (3, 1), (5, 1)].map(missed), [None, None, Some(Lineage(4)), None]);
+    }
+
+    #[test]
+    fn a_late_upload_of_the_state_that_the_next_lineage_began_with_is_no_fork() {
+        let has_all = |checksum| {
+            let next = Lineage::new(1_800_000_000_000, 0);
+            let objects = vec![object(1, 3, 30), object(1, 4, 40), object(next.0, 1, checksum)];
+            let parent = Some(v1::State { lineage: 1, txid: 3, checksum: 30, fenced: false });
+            let origins = [(next, v1::Origin { parent, ..v1::Origin::default() })].into();
+            has_all_of(&Listing { objects, origins, ..Listing::default() }, next, &object(1, 4, 40))
+        };
+        assert_eq!([30, 40, 99].map(has_all), [false, true, false]);
     }
 
     #[test]
