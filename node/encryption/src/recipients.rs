@@ -62,6 +62,11 @@ impl Recipients {
         }
     }
 
+    /// The public keys, as [`Recipients::parse`] takes them.
+    pub fn keys(&self) -> Vec<String> {
+        self.0.iter().map(ToString::to_string).collect()
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Recipient> {
         self.0.iter()
     }
@@ -69,7 +74,7 @@ impl Recipients {
 
 impl fmt::Debug for Recipients {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.0.iter().map(ToString::to_string)).finish()
+        f.debug_list().entries(self.keys()).finish()
     }
 }
 

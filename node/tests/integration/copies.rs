@@ -313,10 +313,19 @@ fn encrypted_destinations_are_enough_to_refuse_a_copy_from_before_two_losses() {
     cluster.sync_until_done("app", "all", TIMEOUT);
     cluster.take_agent().terminate(TIMEOUT);
     let old = duplicate(&original, cluster.path("old.db"));
-    for is_last in [false, true] {
+    for losses in 1..=3 {
         cluster.lose_nodes();
         cluster.start_nodes();
-        if is_last {
+        if losses == 3 {
+            // The line of descent has a gap now.
+            for destination in ["one", "two"] {
+                let mut lineages: Vec<_> =
+                    fs::read_dir(cluster.path(destination).join("app")).unwrap().flatten().collect();
+                lineages.sort_by_key(fs::DirEntry::file_name);
+                fs::remove_file(lineages[1].path().join("origin.age")).unwrap();
+            }
+        }
+        if losses > 1 {
             let refusal = assert_refused(&mut cluster, &old);
             assert!(refusal.contains("the newest state of `app` is txid"), "{refusal}");
             assert!(refusal.contains("/app.db (the backup is encrypted"), "the host is missing: {refusal}");

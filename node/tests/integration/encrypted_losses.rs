@@ -8,10 +8,12 @@ use seawall_node::destination::{Destination, FileDestination, ListedObject};
 
 use crate::lineages::SEED;
 use crate::support::application::{self, Contents};
-use crate::support::encryption::IDENTITY;
+use crate::support::encryption::{IDENTITY, RECIPIENT};
 use crate::support::{Cluster, seawall, stdout, wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// From the README of the `age` project.
+const OTHER_RECIPIENT: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
 /// Enough for the database to have page hashes at its destinations.
 const FILLER_BYTES: u64 = 5_000_000;
 
@@ -100,6 +102,16 @@ fn only_the_difference_is_uploaded_unless_the_page_hashes_are_damaged() {
     let fourth = lose_and_continue(&mut cluster, &restored, 5);
     assert!(uploaded_bytes(&cluster, &fourth) > FILLER_BYTES);
     restore(&cluster, 15);
+}
+
+#[test]
+fn a_new_recipient_does_not_depend_on_what_was_encrypted_for_others() {
+    let (mut cluster, database) = shipped(FILLER_BYTES);
+    hashes(&cluster, "");
+    cluster.replace_destination(RECIPIENT, &format!("{RECIPIENT}, {OTHER_RECIPIENT}"));
+    let second = lose_and_continue(&mut cluster, &database, 5);
+    assert!(uploaded_bytes(&cluster, &second) > FILLER_BYTES);
+    assert!(cluster.log_of("node1").contains("it is encrypted for other recipients"));
 }
 
 #[test]

@@ -64,6 +64,11 @@ impl EncryptedDestination {
         self.names.agree(keys);
     }
 
+    /// The public keys that new objects are encrypted for.
+    pub fn recipients(&self) -> Vec<String> {
+        self.recipients.as_ref().map(Recipients::keys).unwrap_or_default()
+    }
+
     /// The same place, as a node sees it that has this `key` for all names.
     #[must_use]
     pub fn with_key(&self, key: NameKey) -> Self {

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
-use seawall_destination::{ByteStream, Creation, Destination, DestinationError, NamedDestination};
+use seawall_destination::{
+    ByteStream, Creation, Destination, DestinationError, EncryptedDestination, NamedDestination,
+};
 use seawall_host::task;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::hash_list::{HashListName, hash_lists, read_hashes};
@@ -108,8 +110,15 @@ async fn find(
     let Visible { listing: Listing { mut objects, origins, .. }, is_opaque, .. } =
         Visible::at(&context.limits.destination, database).await?;
     if is_opaque {
-        return Ok(Found::Useless("it is encrypted, and the database's file has not brought the key"));
+        return Ok(Found::Useless("it is encrypted, and this cluster has no key for its page hashes"));
     }
+    // Each of today's recipients must be able to read everything that a restore needs.
+    let recipients = place.encryption().map(EncryptedDestination::recipients).unwrap_or_default();
+    let has_all = |origin: &v1::Origin| recipients.iter().all(|recipient| origin.recipients.contains(recipient));
+    if origin.parent.and_then(|parent| origins.get(&Lineage(parent.lineage))).is_some_and(|it| !has_all(it)) {
+        return Ok(Found::Useless("it is encrypted for other recipients"));
+    }
+    objects.retain(|object| origins.get(&object.name.lineage).is_none_or(has_all));
     // A database of that name may have been removed, and its objects are still being deleted.
     let removed = context.log.removed().into_iter().filter(|it| it.name == *database && it.at_destinations);
     let removed: Vec<Lineage> = removed.map(|it| it.lineage).collect();

@@ -137,9 +137,14 @@ pub(crate) fn origin_among(
     let begins_with = first.filter(|record| record.first == Txid(1)).map(|record| record.checksum_after);
     let parent = parent(view.origin.parent, begins_with, others).filter(|_| !mutant("parent-not-named"));
     let found = found(parent, view.origin.found, others);
-    let first_checksum = begins_with.filter(|_| parent.is_none()).unwrap_or_default().0;
-    let key = destination.encryption().and_then(|_| log.name_key(database, lineage)).map(Into::into);
-    v1::Origin { parent, found, first_checksum, key, cluster_uuid: log.cluster_uuid(), ..view.origin.clone() }
+    let origin = v1::Origin { parent, found, cluster_uuid: log.cluster_uuid(), ..view.origin.clone() };
+    let Some(encryption) = destination.encryption() else { return origin };
+    v1::Origin {
+        first_checksum: begins_with.filter(|_| parent.is_none()).unwrap_or_default().0,
+        key: log.name_key(database, lineage).map(Into::into),
+        recipients: encryption.recipients(),
+        ..origin
+    }
 }
 
 /// How far the `parent` has come among `others`, or the newest of them if it is not there. The database's file may have

@@ -405,6 +405,10 @@ impl Supervisor {
             uploader.set_detached(is_detached);
             uploader.set_head(head);
             let idle = uploader.state().idle;
+            if idle.is_none() && head.1 == Txid::NONE {
+                // It may be waiting for the key of its names, to record the origin.
+                uploader.wake.notify_one();
+            }
             let Some(idle) = idle.filter(|idle| !lacks && idle.progress == progress) else { return };
             session.uploaders.remove(key);
             entries.uploaders.remove(key);

@@ -18,6 +18,8 @@ pub(super) struct Visible {
     pub(super) is_encrypted: bool,
     /// There are no origins, and the checksums mean nothing.
     pub(super) is_opaque: bool,
+    /// No origin is hidden, so it is known which lineage continues which.
+    is_complete: bool,
 }
 
 impl Visible {
@@ -32,12 +34,13 @@ impl Visible {
         };
         let last = listing.objects.iter().max_by_key(|object| object.name.lineage);
         let is_opaque = is_encrypted && last.is_some_and(|last| !has_key(last));
+        let is_complete = !is_encrypted || listing.objects.iter().all(has_key);
         if is_opaque {
             listing = Listing { objects: listing.objects, ..Listing::default() };
-        } else if is_encrypted {
+        } else if !is_complete {
             listing.objects.retain(has_key);
         }
-        Ok(Self { listing, source, is_encrypted, is_opaque })
+        Ok(Self { listing, source, is_encrypted, is_opaque, is_complete })
     }
 
     /// The object that leads to the newest state.
@@ -61,6 +64,6 @@ impl Visible {
 
     /// Whether a restore would have to ask which lineage is meant, as far as a node can tell.
     pub(super) async fn has_fork(&self) -> bool {
-        !self.is_opaque && !competing_lineages(&self.source, &self.listing, When::Newest).await.is_empty()
+        self.is_complete && !competing_lineages(&self.source, &self.listing, When::Newest).await.is_empty()
     }
 }

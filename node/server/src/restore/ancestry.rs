@@ -30,15 +30,14 @@ pub(crate) fn add_origins(known: &mut Origins, more: Origins) {
 }
 
 /// Names the parents that clusters could not find among the `segments` of one destination, because these are encrypted
-/// and the file had no note: the last state that they found there, or an earlier one, that equals their first.
+/// and the file had no note: the newest lineage at that time, if one of its states was their first.
 pub(super) fn find_parents(origins: &mut Origins, segments: &[(ObjectName, u64)]) {
     for origin in origins.values_mut().filter(|origin| origin.parent.is_none() && origin.first_checksum != 0) {
-        let found = origin.found.unwrap_or_default();
-        let same = segments.iter().filter(|(name, _)| name.checksum_after.0 == origin.first_checksum);
-        let same = same.map(|(name, _)| (name.lineage.0, name.last.0));
-        let newest = same.filter(|state| *state <= (found.lineage, found.txid)).max();
-        let checksum = origin.first_checksum;
-        origin.parent = newest.map(|(lineage, txid)| v1::State { lineage, txid, checksum, fenced: false });
+        let (found, checksum) = (origin.found.unwrap_or_default(), origin.first_checksum);
+        let same =
+            segments.iter().filter(|(name, _)| (name.lineage.0, name.checksum_after.0) == (found.lineage, checksum));
+        let txid = same.map(|(name, _)| name.last.0).filter(|txid| *txid <= found.txid).max();
+        origin.parent = txid.map(|txid| v1::State { txid, checksum, ..found });
     }
 }
 

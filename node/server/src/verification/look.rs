@@ -89,7 +89,7 @@ impl Look<'_> {
         })
     }
 
-    /// Objects say which lineage continues which, and nodes cannot read encrypted ones.
+    /// Nodes cannot read the origins of every cluster at an encrypted destination, nor any commit times.
     fn is_readable(&self) -> bool {
         self.context.destinations[self.number].named.destination.encryption().is_none()
     }
