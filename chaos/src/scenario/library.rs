@@ -11,6 +11,7 @@ macro_rules! scenarios {
 scenarios!(
     "a-cluster-is-begun-anew-with-clocks-behind",
     "a-cluster-is-lost-and-begun-anew",
+    "a-cluster-with-encrypted-backups-is-lost",
     "a-disk-is-cloned",
     "a-leader-is-killed-again-and-again",
     "a-majority-is-lost-for-good",

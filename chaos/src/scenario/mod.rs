@@ -104,6 +104,9 @@ pub struct DestinationPlan {
     /// The size of a separate file system in MiB. By default, it uses the machine's.
     #[serde(default)]
     pub size: Option<u32>,
+    /// Whether nodes encrypt what they store there.
+    #[serde(default)]
+    pub encrypted: bool,
     /// Further keys of its section in `node.yml`.
     #[serde(default)]
     pub options: BTreeMap<String, String>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 
@@ -13,11 +13,17 @@ use crate::net::Host;
 use crate::scenario::DestinationPlan;
 use crate::tool::Source;
 
+/// The keys of encrypted destinations, from the tests of the `age` project.
+const RECIPIENT: &str = "age1t7rxyev2z3rw82stdlrrepyc39nvn86l5078zqkf5uasdy86jp6svpy7pa";
+const IDENTITY: &str = "AGE-SECRET-KEY-1GQ9778VQXMMJVE8SK7J6VT8UJ4HDQAJUVSFCWCM02D8GEWQ72PVQ2Y5J33";
+
 /// A destination.
 pub struct Destination {
     name: String,
     server: Mutex<Box<dyn DestinationServer>>,
     disk: Option<SmallDisk>,
+    /// The file with its private key, if it is encrypted.
+    identity: Option<PathBuf>,
 }
 
 impl Destination {
@@ -27,7 +33,9 @@ impl Destination {
         fs::create_dir_all(&data)?;
         let disk = plan.size.map(|mebibytes| SmallDisk::mount(&data, u64::from(mebibytes) << 20)).transpose()?;
         let server = Mutex::new(plan.kind.start(plan.name(), host, run, &data)?);
-        Ok(Self { name: plan.name().to_owned(), server, disk })
+        let identity = plan.encrypted.then(|| run.join("identity.txt"));
+        identity.iter().try_for_each(|path| fs::write(path, IDENTITY))?;
+        Ok(Self { name: plan.name().to_owned(), server, disk, identity })
     }
 
     /// Its name.
@@ -43,7 +51,8 @@ impl Destination {
     /// Its entry in the `destinations` section of `node.yml`, with these additional keys.
     pub(super) fn configuration(&self, options: &BTreeMap<String, String>) -> String {
         let options = options.iter().map(|(key, value)| format!("{key}: {value}"));
-        let lines = self.server.lock().yaml().into_iter().chain(options);
+        let encrypt = self.identity.as_ref().map(|_| format!("encrypt: {{ recipients: [ {RECIPIENT} ] }}"));
+        let lines = self.server.lock().yaml().into_iter().chain(options).chain(encrypt);
         lines.enumerate().map(|(index, line)| format!("  {} {line}\n", if index == 0 { "-" } else { " " })).collect()
     }
 
@@ -51,7 +60,8 @@ impl Destination {
     pub fn source(&self, database: &str) -> Source {
         let source = self.server.lock().source(database);
         let environment = source.environment.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
-        Source { arguments: vec![source.url.into()], environment }
+        let identity = self.identity.iter().flat_map(|path| ["--identity".into(), path.into()]);
+        Source { arguments: identity.chain([source.url.into()]).collect(), environment }
     }
 
     /// Takes it away at once. Its data stays.
