@@ -95,6 +95,18 @@ mod tests {
     }
 
     #[test]
+    fn a_machine_that_has_not_taken_over_minds_only_earlier_lineages_that_grow() {
+        let rivals = &mut Rivals::default();
+        look(rivals, 0, false, &[(2, 4), (3, 1), (7, 1)]);
+        look(rivals, 1, false, &[(2, 5), (3, 1), (7, 2)]);
+        let parent = Some(v1::State { lineage: 2, ..v1::State::default() });
+        assert_eq!(
+            rivals.in_the_way((parent, true), Duration::from_secs(10), Instant::from_nanos(2_000_000_000)),
+            [Lineage(2)]
+        );
+    }
+
+    #[test]
     fn a_later_lineage_is_in_the_way_unless_fences_settle_it() {
         let rivals = &mut Rivals::default();
         assert_eq!(look(rivals, 0, false, &[(2, 4), (3, 1), (7, 1)]).1, [3, 7]);
