@@ -15,12 +15,13 @@ pub async fn is_known(path: &Path) -> bool {
     read_note(path).await.copy != 0
 }
 
-/// Notes in the file at `path` which state it has.
+/// Notes in the file at `path` which state it has. It keeps its key.
 ///
 /// # Errors
 /// The file system has no attributes, or the file must not be changed.
 pub async fn note(path: &Path, state: Position) -> io::Result<()> {
-    write_note(path, FileNote { state: Some(noted(state)), ..FileNote::default() }).await
+    let key = read_note(path).await.key;
+    write_note(path, FileNote { state: Some(noted(state)), key, ..FileNote::default() }).await
 }
 
 pub(super) async fn read_note(path: &Path) -> FileNote {
