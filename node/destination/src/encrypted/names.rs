@@ -3,7 +3,7 @@
 //! An object `X` is stored as `X.age`, with the checksum in its name encrypted, and its digest as `X.age.sha256`.
 //! Objects without either ending are in plain text.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
 use parking_lot::Mutex;
@@ -52,6 +52,8 @@ pub(super) struct Names {
     /// The keys that readers found in objects. A history has several if its cluster was restored from before it agreed
     /// on one.
     found: Mutex<BTreeMap<History, Vec<NameKey>>>,
+    /// The histories that readers found to be encrypted for others.
+    locked: Mutex<BTreeSet<History>>,
 }
 
 /// The history that an object belongs to.
@@ -128,6 +130,20 @@ impl Names {
         if !keys.contains(&key) {
             keys.push(key);
         }
+    }
+
+    pub(super) fn lock_out(&self, history: History) {
+        self.locked.lock().insert(history);
+    }
+
+    pub(super) fn is_locked(&self, history: &History) -> bool {
+        self.locked.lock().contains(history)
+    }
+
+    /// Whether a reader has found the key of any history of `database`.
+    pub(super) fn has_found_any(&self, database: &DatabaseName) -> bool {
+        let all = (database.clone(), Lineage(0))..=(database.clone(), Lineage(u64::MAX));
+        self.found.lock().range(all).next().is_some()
     }
 
     fn keys(&self, history: &History) -> Vec<NameKey> {

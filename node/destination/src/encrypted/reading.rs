@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, future, stream};
 use seawall_encryption::{CHUNK_BYTES, HEADER_BYTES, Identities, NotOpened, Opened, Opener, stored_chunk};
 
-use super::names::History;
+use super::names::{History, history_of};
 use super::{EncryptedDestination, Unknown};
 use crate::DestinationError;
 
@@ -19,17 +19,25 @@ const NO_IDENTITY: &str = "the objects here are encrypted: to read them, pass th
 impl EncryptedDestination {
     /// Finds the keys for the names of histories: each object contains that of its history. Returns whether it looked
     /// for any.
+    ///
+    /// A history for other recipients is an error only if no other one of its database can be read. After the loss of a
+    /// private key, a new cluster continues next to it.
     pub(super) async fn learn(&self, unknown: Unknown) -> Result<bool, DestinationError> {
         let Some((first, _)) = unknown.first_key_value() else { return Ok(false) };
-        match &self.identities {
-            Some(identities) => {
-                let finding = unknown.into_iter().map(|(history, objects)| self.find_key(identities, history, objects));
-                stream::iter(finding).buffer_unordered(AT_ONCE).try_collect::<()>().await?;
-                Ok(true)
-            }
+        let identities = match &self.identities {
+            Some(identities) => identities,
             // A node needs no more of another cluster's history than its name.
-            None if self.recipients.is_some() => Ok(false),
-            None => Err(self.refused(&format!("read {}", first.0), NO_IDENTITY)),
+            None if self.recipients.is_some() => return Ok(false),
+            None => return Err(self.refused(&format!("read {}", first.0), NO_IDENTITY)),
+        };
+        let histories: Vec<History> = unknown.keys().cloned().collect();
+        let new: Vec<_> = unknown.into_iter().filter(|(history, _)| !self.names.is_locked(history)).collect();
+        let has_new = !new.is_empty();
+        let finding = new.into_iter().map(|(history, objects)| self.find_key(identities, history, objects));
+        stream::iter(finding).buffer_unordered(AT_ONCE).try_collect::<()>().await?;
+        match histories.iter().find(|history| self.names.is_locked(history) && !self.names.has_found_any(&history.0)) {
+            Some((database, _)) => Err(self.refused(&format!("read {database}"), NotOpened::OtherRecipients)),
+            None => Ok(has_new),
         }
     }
 
@@ -49,7 +57,10 @@ impl EncryptedDestination {
                     self.names.learn(history, opened.names);
                     return Ok(());
                 }
-                Err(error @ NotOpened::OtherRecipients) => return Err(self.refused(&format!("read {stored}"), error)),
+                Err(NotOpened::OtherRecipients) => {
+                    self.names.lock_out(history);
+                    return Ok(());
+                }
                 Err(NotOpened::Damaged | NotOpened::OtherKey) => {}
             }
         }
@@ -64,6 +75,9 @@ impl EncryptedDestination {
         length: u64,
     ) -> Option<Result<Bytes, DestinationError>> {
         let opener = self.opener_of(name)?;
+        if history_of(name).is_some_and(|history| self.names.is_locked(&history)) {
+            return Some(Err(self.refused(&format!("read {name}"), NotOpened::OtherRecipients)));
+        }
         for stored in self.names.candidates(name) {
             match self.read_encrypted(opener, &stored, offset, length).await {
                 Err(DestinationError::NotFound { .. }) => {}
