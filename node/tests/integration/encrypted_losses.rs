@@ -12,8 +12,9 @@ use crate::support::encryption::{IDENTITY, RECIPIENT};
 use crate::support::{Cluster, seawall, stdout, wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// From the README of the `age` project.
-const OTHER_RECIPIENT: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
+/// Another key pair from the tests of the `age` project: its private key is 32 times the byte 0x42.
+const NEW_RECIPIENT: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
+const NEW_IDENTITY: &str = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
 /// Enough for the database to have page hashes at its destinations.
 const FILLER_BYTES: u64 = 5_000_000;
 
@@ -105,13 +106,27 @@ fn only_the_difference_is_uploaded_unless_the_page_hashes_are_damaged() {
 }
 
 #[test]
-fn a_new_recipient_does_not_depend_on_what_was_encrypted_for_others() {
+fn after_the_loss_of_the_private_key_a_new_one_is_enough_to_restore() {
     let (mut cluster, database) = shipped(FILLER_BYTES);
     hashes(&cluster, "");
-    cluster.replace_destination(RECIPIENT, &format!("{RECIPIENT}, {OTHER_RECIPIENT}"));
+    cluster.replace_destination(RECIPIENT, NEW_RECIPIENT);
+    lose_and_continue(&mut cluster, &database, 5);
+    // The old key must not silently give an old state.
+    let source = format!("file://{}/app", cluster.path("one").display());
+    cluster.restore(&source, &["--identity", cluster.path("key.txt").to_str().unwrap()]).unwrap_err();
+    fs::write(cluster.path("key.txt"), NEW_IDENTITY).unwrap();
+    restore(&cluster, 5);
+}
+
+#[test]
+fn the_page_hashes_of_an_earlier_lineage_help_if_the_last_one_has_none() {
+    let (mut cluster, database) = shipped(FILLER_BYTES);
+    hashes(&cluster, "");
     let second = lose_and_continue(&mut cluster, &database, 5);
-    assert!(uploaded_bytes(&cluster, &second) > FILLER_BYTES);
-    assert!(cluster.log_of("node1").contains("it is encrypted for other recipients"));
+    fs::remove_file(hashes(&cluster, &second)).unwrap();
+    let third = lose_and_continue(&mut cluster, &database, 5);
+    assert!(uploaded_bytes(&cluster, &third) < FILLER_BYTES / 10);
+    restore(&cluster, 10);
 }
 
 #[test]

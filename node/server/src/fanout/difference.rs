@@ -12,6 +12,7 @@ use seawall_destination::{
 };
 use seawall_host::task;
 use seawall_proto::checksum::Checksum;
+use seawall_proto::database_name::DatabaseName;
 use seawall_proto::hash_list::{HashListName, hash_lists, read_hashes};
 use seawall_proto::object_name::{Level, ObjectName};
 use seawall_proto::position::{Lineage, PageNumber, Position, Txid};
@@ -26,7 +27,7 @@ use super::upload::{UploadError, Uploaded, count, prove};
 use super::uploader_context::UploaderContext;
 use super::visible::Visible;
 use crate::restore::plan::{Goal, Plan};
-use crate::restore::{Chains, Listing, SourceObject};
+use crate::restore::{Chains, SourceObject};
 
 /// The hashes are read in pieces of this size.
 const PIECE_BYTES: u64 = 4 << 20;
@@ -107,22 +108,22 @@ async fn find(
     (copy, most): (&SegmentRecord, u64),
 ) -> Result<Found, DestinationError> {
     let (place, database) = (&*context.limits.destination.destination, &context.target.database);
-    let Visible { listing: Listing { mut objects, origins, .. }, is_opaque, .. } =
-        Visible::at(&context.limits.destination, database).await?;
+    let Visible { listing, is_opaque, .. } = Visible::at(&context.limits.destination, database).await?;
     if is_opaque {
         return Ok(Found::Useless("it is encrypted, and this cluster has no key for its page hashes"));
     }
+    let origins = &listing.origins;
     // Each of today's recipients must be able to read everything that a restore needs.
     let recipients = place.encryption().map(EncryptedDestination::recipients).unwrap_or_default();
     let has_all = |origin: &v1::Origin| recipients.iter().all(|recipient| origin.recipients.contains(recipient));
     if origin.parent.and_then(|parent| origins.get(&Lineage(parent.lineage))).is_some_and(|it| !has_all(it)) {
         return Ok(Found::Useless("it is encrypted for other recipients"));
     }
-    objects.retain(|object| origins.get(&object.name.lineage).is_none_or(has_all));
     // A database of that name may have been removed, and its objects are still being deleted.
     let removed = context.log.removed().into_iter().filter(|it| it.name == *database && it.at_destinations);
     let removed: Vec<Lineage> = removed.map(|it| it.lineage).collect();
-    objects.retain(|object| !removed.contains(&object.name.lineage));
+    let may_build_on = |lineage: &Lineage| !removed.contains(lineage) && origins.get(lineage).is_none_or(has_all);
+    let objects: Vec<_> = listing.objects.iter().filter(|object| may_build_on(&object.name.lineage)).cloned().collect();
     let chains = Chains::new(&objects, |_| true);
     let is_usable = |state: &Position| {
         let plan = chains.plan(state.lineage, None, Goal::Exactly(state.txid));
@@ -154,15 +155,27 @@ async fn find(
     if !others().any(|name| name.lineage == parent) {
         return Ok(Found::Nothing);
     }
-    let prefix = format!("{database}/{}", hash_lists(parent));
-    let lists = place.list(&prefix).await?.into_iter().filter(|object| object.size <= copy.bytes);
-    let lists = lists.filter_map(|object| {
-        let name: HashListName = object.name.strip_prefix(database.as_str())?.strip_prefix('/')?.parse().ok()?;
-        (name.page_size == copy.page_size && is_usable(&name.state)).then_some(name)
-    });
-    let Some(list) = lists.max_by_key(|list| list.state.txid) else {
-        return Ok(Found::Useless("it has no page hashes of a state that can be restored quickly"));
-    };
+    // A cluster that was lost at once has left no list, but one before it may have.
+    for lineage in listing.line_of(parent).into_iter().rev().take(MAX_LINEAGES) {
+        let prefix = format!("{database}/{}", hash_lists(lineage));
+        let lists = place.list(&prefix).await?.into_iter().filter(|object| object.size <= copy.bytes);
+        let lists = lists.filter_map(|object| {
+            let name: HashListName = object.name.strip_prefix(database.as_str())?.strip_prefix('/')?.parse().ok()?;
+            (name.page_size == copy.page_size && is_usable(&name.state)).then_some(name)
+        });
+        if let Some(list) = lists.max_by_key(|list| list.state.txid) {
+            return with_hashes(place, database, list).await;
+        }
+    }
+    Ok(Found::Useless("it has no page hashes of a state that can be restored quickly"))
+}
+
+/// The state of a `list`, with its hashes.
+async fn with_hashes(
+    place: &dyn Destination,
+    database: &DatabaseName,
+    list: HashListName,
+) -> Result<Found, DestinationError> {
     match read(place, &format!("{database}/{list}")).await {
         Ok(hashes) if sum(&hashes) == list.state.checksum => Ok(Found::State(list.state, Some(hashes))),
         // A damaged list cannot be decrypted.
