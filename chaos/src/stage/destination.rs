@@ -1,6 +1,7 @@
 //! A destination of a run, and its disk.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -60,8 +61,12 @@ impl Destination {
     pub fn source(&self, database: &str) -> Source {
         let source = self.server.lock().source(database);
         let environment = source.environment.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
-        let identity = self.identity.iter().flat_map(|path| ["--identity".into(), path.into()]);
-        Source { arguments: identity.chain([source.url.into()]).collect(), environment }
+        Source { arguments: self.identity().into_iter().flatten().chain([source.url.into()]).collect(), environment }
+    }
+
+    /// The arguments that let a restore decrypt it, if it is encrypted.
+    pub(super) fn identity(&self) -> Option<[OsString; 2]> {
+        self.identity.as_ref().map(|path| ["--identity".into(), path.into()])
     }
 
     /// Takes it away at once. Its data stays.

@@ -26,7 +26,9 @@ impl Stage {
     pub fn any_source(&self, database: &str) -> Source {
         // There is always at least one member.
         let configuration = self.members().next().unwrap_or(&self.nodes[0]).configuration();
-        let arguments = vec!["--config".into(), configuration.into(), "--database".into(), database.into()];
+        let mut arguments = vec!["--config".into(), configuration.into(), "--database".into(), database.into()];
+        // All encrypted destinations have the same key.
+        arguments.extend(self.destinations.iter().find_map(|destination| destination.identity()).into_iter().flatten());
         Source { arguments, environment: Vec::new() }
     }
 }
