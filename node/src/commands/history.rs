@@ -62,7 +62,7 @@ pub(super) struct LineageView {
     lineage: String,
     /// Where it comes from, for people.
     origin: Option<String>,
-    /// The lineage whose objects it needs, because it has no snapshot of its own yet.
+    /// The lineage whose objects it needs, because it, or a lineage that builds on it, has no snapshot yet.
     needs: Option<String>,
     ranges: Vec<RangeView>,
     gaps: Vec<GapView>,
@@ -151,7 +151,9 @@ pub(super) fn show_history(database: &str, source: &str, history: &History) -> V
             );
         }
         lines.extend(parts.into_iter().map(|(_, line)| line));
-        lines.extend(needs.map(|needed| format!("  needs the objects of {needed} until it has a snapshot")));
+        lines.extend(needs.map(|needed| {
+            format!("  needs the objects of {needed} until it has a snapshot, and so has any lineage that needs it")
+        }));
         lines.extend(levels.iter().map(|LevelTotal { origin, level, objects, bytes }| {
             let name = if level.as_str() == "snapshot" { "snapshots".to_owned() } else { format!("level {level}") };
             format!("  {name} in {origin}: {}, {bytes} bytes", counted(*objects, "object"))

@@ -1,6 +1,6 @@
 //! What a source can restore: which states, from which times, from which objects, and what is missing between them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -11,7 +11,7 @@ use seawall_proto::v1;
 
 use super::chains::Chains;
 use super::error::RestoreError;
-use super::plan::{Reach, is_snapshot, keeps_transactions};
+use super::plan::{Reach, borrowed, is_snapshot, keeps_transactions};
 use super::source::{Listing, RestoreSource, SearchScope, SourceObject};
 use super::times;
 
@@ -68,7 +68,7 @@ pub struct LineageHistory {
     pub lineage: Lineage,
     /// Where it comes from, if that is known.
     pub origin: Option<v1::Origin>,
-    /// The lineage whose objects it needs, because it has no snapshot of its own yet.
+    /// The lineage whose objects it needs, because it, or a lineage that builds on it, has no snapshot yet.
     pub needs: Option<Lineage>,
     /// What can be restored, ascending.
     pub runs: Vec<TimedRun>,
@@ -107,7 +107,7 @@ async fn list(source: &dyn RestoreSource) -> Result<History, RestoreError> {
 pub(super) async fn history_of(source: &dyn RestoreSource, listing: Listing) -> History {
     let (objects, lineages) = (&listing.objects, listing.lineages());
     let mut history = History { head: listing.head, warnings: listing.warnings, ..History::default() };
-    let chains = Chains::new(objects, |_| true);
+    let (chains, borrowed) = (Chains::new(objects, |_| true), borrowed(objects, |_| true));
     for lineage in lineages {
         let (runs, gaps) = runs(objects, chains.reachable(lineage));
         let mut timed = Vec::new();
@@ -122,17 +122,19 @@ pub(super) async fn history_of(source: &dyn RestoreSource, listing: Listing) -> 
             timed.push(TimedRun { run, from: time[0], to: time[1] });
         }
         let origin = listing.origins.get(&lineage).cloned();
-        let (needs, levels) = (needs(objects, lineage), totals(objects, lineage));
+        let (needs, levels) = (needs(objects, &borrowed, lineage), totals(objects, lineage));
         history.lineages.push(LineageHistory { lineage, origin, needs, runs: timed, gaps, levels });
     }
     history
 }
 
-/// The lineage that `lineage` cannot be restored without.
-fn needs(objects: &[SourceObject], lineage: Lineage) -> Option<Lineage> {
-    let own = || objects.iter().filter(|object| object.name.lineage == lineage);
-    let base = own().find_map(|object| object.name.base).map(|(lineage, _)| lineage);
-    base.filter(|_| !own().any(is_snapshot))
+/// The lineage that `lineage` cannot do without. After its first snapshot, that only matters if its first object is among
+/// those that others have `borrowed`.
+fn needs(objects: &[SourceObject], borrowed: &BTreeSet<usize>, lineage: Lineage) -> Option<Lineage> {
+    let own = || objects.iter().enumerate().filter(|(_, object)| object.name.lineage == lineage);
+    let has_snapshot = own().any(|(_, object)| is_snapshot(object));
+    let mut needed = own().filter(|(index, _)| !has_snapshot || borrowed.contains(index));
+    needed.find_map(|(_, object)| object.name.base).map(|(lineage, _)| lineage)
 }
 
 /// The objects of `lineage`, summed up.

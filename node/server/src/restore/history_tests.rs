@@ -61,6 +61,21 @@ fn what_nothing_leads_to_is_not_listed() {
     assert_eq!(shown(&objects[..2]), (vec![], vec![]));
 }
 
+#[test]
+fn a_lineage_with_a_snapshot_still_needs_its_base_if_another_builds_on_an_earlier_state() {
+    let of = |lineage, base: Option<(u64, u64)>, mut object: SourceObject| {
+        (object.name.lineage, object.name.base) =
+            (Lineage(lineage), base.map(|(other, txid)| (Lineage(other), Txid(txid))));
+        object
+    };
+    let first = || object(Level::Log, 1, 1);
+    let mut objects = vec![first(), of(2, Some((1, 1)), first()), of(2, None, object(Level::Snapshot, 1, 5))];
+    let needed = |objects: &[SourceObject]| needs(objects, &borrowed(objects, |_| true), Lineage(2));
+    assert_eq!(needed(&objects), None);
+    objects.push(of(3, Some((2, 1)), first()));
+    assert_eq!(needed(&objects), Some(Lineage(1)));
+}
+
 fn any_object() -> impl Strategy<Value = SourceObject> {
     let level =
         prop_oneof![3 => Just(Level::Log), 2 => Just(Level::One), 1 => Just(Level::Two), 1 => Just(Level::Snapshot)];
