@@ -326,9 +326,12 @@ fn encrypted_destinations_are_enough_to_refuse_a_copy_from_before_two_losses() {
             }
         }
         if losses > 1 {
-            let refusal = assert_refused(&mut cluster, &old);
-            assert!(refusal.contains("the newest state of `app` is txid"), "{refusal}");
-            assert!(refusal.contains("/app.db (the backup is encrypted"), "the host is missing: {refusal}");
+            // The details are left out if the destinations are slow.
+            wait_for("a refusal that names the newest state and its host", TIMEOUT, || {
+                let refusal = assert_refused(&mut cluster, &old);
+                refusal.contains("the newest state of `app` is txid")
+                    && refusal.contains("/app.db (the backup is encrypted")
+            });
         }
         application::write(&original, SEED, Some(5));
         cluster.move_database(original.clone());

@@ -78,14 +78,14 @@ fn only_the_difference_is_uploaded_unless_the_page_hashes_are_damaged() {
     let (mut cluster, database) = shipped(FILLER_BYTES);
     hashes(&cluster, "");
     let second = lose_and_continue(&mut cluster, &database, 5);
-    assert!(uploaded_bytes(&cluster, &second) < FILLER_BYTES / 10);
-    // The nodes verify the objects of the lost cluster that they build on, by their digests.
+    // The nodes verify the objects of the lost cluster by their digests, and would upload a snapshot if that failed.
     wait_for("a verification", TIMEOUT, || {
         let status = stdout(&seawall(["status", "--json", "--cluster", &cluster.addresses()]));
         let status: serde_json::Value = serde_json::from_str(&status).unwrap();
         let verification = &status["databases"][0]["destinations"][0]["verification"];
         verification["ok"] == true && verification["txid"].as_u64() > Some(0)
     });
+    assert!(uploaded_bytes(&cluster, &second) < FILLER_BYTES / 10);
 
     // A restore passes the key on too.
     hashes(&cluster, &second);
@@ -108,14 +108,16 @@ fn only_the_difference_is_uploaded_unless_the_page_hashes_are_damaged() {
 #[test]
 fn after_the_loss_of_the_private_key_a_new_one_is_enough_to_restore() {
     let (mut cluster, database) = shipped(FILLER_BYTES);
-    hashes(&cluster, "");
+    let second = lose_and_continue(&mut cluster, &database, 5);
+    hashes(&cluster, &second);
     cluster.replace_destination(RECIPIENT, NEW_RECIPIENT);
     lose_and_continue(&mut cluster, &database, 5);
-    // The old key must not silently give an old state.
+    // The old key must not give an old state.
     let source = format!("file://{}/app", cluster.path("one").display());
-    cluster.restore(&source, &["--identity", cluster.path("key.txt").to_str().unwrap()]).unwrap_err();
+    let error = cluster.restore(&source, &["--identity", cluster.path("key.txt").to_str().unwrap()]).unwrap_err();
+    assert!(error.contains("encrypted for other recipients"), "{error}");
     fs::write(cluster.path("key.txt"), NEW_IDENTITY).unwrap();
-    restore(&cluster, 5);
+    restore(&cluster, 10);
 }
 
 #[test]
@@ -126,6 +128,7 @@ fn the_page_hashes_of_an_earlier_lineage_help_if_the_last_one_has_none() {
     fs::remove_file(hashes(&cluster, &second)).unwrap();
     let third = lose_and_continue(&mut cluster, &database, 5);
     assert!(uploaded_bytes(&cluster, &third) < FILLER_BYTES / 10);
+    assert!(stored(&cluster, &format!("app/@{third}/after-{second}")).is_empty());
     restore(&cluster, 10);
 }
 

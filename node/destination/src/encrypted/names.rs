@@ -140,10 +140,9 @@ impl Names {
         self.locked.lock().contains(history)
     }
 
-    /// Whether a reader has found the key of any history of `database`.
-    pub(super) fn has_found_any(&self, database: &DatabaseName) -> bool {
-        let all = (database.clone(), Lineage(0))..=(database.clone(), Lineage(u64::MAX));
-        self.found.lock().range(all).next().is_some()
+    /// Whether a reader has found the key of a later history of the same database.
+    pub(super) fn has_found_later(&self, history: &History) -> bool {
+        self.found.lock().range(history.clone()..=(history.0.clone(), Lineage(u64::MAX))).next().is_some()
     }
 
     fn keys(&self, history: &History) -> Vec<NameKey> {

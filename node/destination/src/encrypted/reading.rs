@@ -20,7 +20,7 @@ impl EncryptedDestination {
     /// Finds the keys for the names of histories: each object contains that of its history. Returns whether it looked
     /// for any.
     ///
-    /// A history for other recipients is an error only if no other one of its database can be read. After the loss of a
+    /// A history for other recipients is an error only if no later one of its database can be read. After the loss of a
     /// private key, a new cluster continues next to it.
     pub(super) async fn learn(&self, unknown: Unknown) -> Result<bool, DestinationError> {
         let Some((first, _)) = unknown.first_key_value() else { return Ok(false) };
@@ -35,8 +35,10 @@ impl EncryptedDestination {
         let has_new = !new.is_empty();
         let finding = new.into_iter().map(|(history, objects)| self.find_key(identities, history, objects));
         stream::iter(finding).buffer_unordered(AT_ONCE).try_collect::<()>().await?;
-        match histories.iter().find(|history| self.names.is_locked(history) && !self.names.has_found_any(&history.0)) {
-            Some((database, _)) => Err(self.refused(&format!("read {database}"), NotOpened::OtherRecipients)),
+        match histories.iter().find(|history| self.names.is_locked(history) && !self.names.has_found_later(history)) {
+            Some((database, lineage)) => {
+                Err(self.refused(&format!("read {database}/@{lineage}"), NotOpened::OtherRecipients))
+            }
             None => Ok(has_new),
         }
     }

@@ -134,6 +134,8 @@ impl Ancestry<'_> {
         let has_it = |name: ObjectName| name.lineage.0 == parent.lineage && name.last.0 >= parent.txid;
         // Most lineages are continued by another one, which is quick to see.
         !self.origins.values().any(continues)
+            // Without its origin, the parent may be encrypted for others.
+            && self.origins.contains_key(&Lineage(parent.lineage))
             && self.objects.iter().any(|object| has_it(object.name))
             && own.all(|name| (name.last, name.checksum_after.0) == (Txid(1), parent.checksum))
     }
@@ -279,7 +281,11 @@ mod tests {
         let objects = [object(1, 9, 9), object(2, 1, 7), object(3, 4, 4)];
         let parent = |fenced| v1::State { lineage: 1, txid: 7, checksum: 7, fenced };
         let origin = |fenced| v1::Origin { parent: Some(parent(fenced)), ..v1::Origin::default() };
-        let origins = Origins::from([(Lineage(2), origin(true)), (Lineage(3), origin(false))]);
+        let origins = Origins::from([
+            (Lineage(1), v1::Origin::default()),
+            (Lineage(2), origin(true)),
+            (Lineage(3), origin(false)),
+        ]);
         let fences = [fences(&[(1, 1), (2, 2), (3, 3)])];
         let ancestry = Ancestry { objects: &objects, origins: &origins, fences: &fences };
         assert!(ancestry.is_settled(Lineage(1), Lineage(2)));
@@ -292,6 +298,8 @@ mod tests {
 
         assert!(ancestry.is_unchanged_copy(Lineage(2)));
         assert!(!ancestry.is_unchanged_copy(Lineage(1)) && !ancestry.is_unchanged_copy(Lineage(3)));
+        let unreadable = Origins::from([(Lineage(2), origin(true))]);
+        assert!(!Ancestry { origins: &unreadable, ..ancestry }.is_unchanged_copy(Lineage(2)));
         let changed = [object(1, 9, 9), object(2, 2, 7)];
         assert!(!Ancestry { objects: &changed, ..ancestry }.is_unchanged_copy(Lineage(2)));
         assert!(!Ancestry { objects: &objects[1..], ..ancestry }.is_unchanged_copy(Lineage(2)), "its parent is gone");

@@ -29,6 +29,14 @@ pub(crate) async fn competing_lineages(source: &dyn RestoreSource, listing: &Lis
         }
         // Ignore an object that cannot be read: if the restore needs it, the restore will report it.
         let time = times::of_state(source, last, last.name.last).await.ok();
+        // The line ends at a lineage for a private key that is gone. Nothing can be said of those before it.
+        let is_unknown = |lineage: &Lineage| !listing.origins.contains_key(lineage);
+        if time.is_none()
+            && is_unknown(lineage)
+            && line.first().is_some_and(|first| is_unknown(first) && lineage < first)
+        {
+            continue;
+        }
         let has_outlived = |next: &Lineage| {
             // The origin may have been stored late, or by a version that did not record what it found.
             listing.origins.get(next).is_some_and(|origin| origin.outlived_by == lineage.0)
