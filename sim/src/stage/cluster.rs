@@ -244,6 +244,13 @@ impl Cluster {
         if let Some(old) = change.goes() {
             self.nodes[old].program().lost = Some(NO_MEMBER.to_owned());
         }
+        // The operator leaves other lists out of date. But with this one, an empty disk means a new cluster.
+        let everyone = self.roster().everyone();
+        for mut program in everyone.iter().map(|index| self.nodes[*index].program()) {
+            if program.listed.len() == 1 {
+                program.listed.clone_from(&everyone);
+            }
+        }
     }
 
     /// Installs a node with an empty disk. Its configuration lists the members and itself.
