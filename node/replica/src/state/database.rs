@@ -64,11 +64,7 @@ impl DatabaseState {
             head: v1::Head { lineage, ..v1::Head::default() },
             origin: v1::Origin {
                 parent: claim.noted,
-                found: claim.noted.map(|noted| v1::State {
-                    lineage: noted.lineage,
-                    txid: claim.noted_txid,
-                    ..v1::State::default()
-                }),
+                noted_txid: claim.noted_txid,
                 cluster: shorten(&claim.cluster, MAX_LABEL_BYTES).to_owned(),
                 agent_label: shorten(&claim.agent_label, MAX_LABEL_BYTES).to_owned(),
                 time_ms: Lineage(lineage).began_ms(),

@@ -136,7 +136,7 @@ pub(crate) fn origin_among(
     let first = log.segments(database, lineage, Txid::NONE, 1).pop();
     let begins_with = first.filter(|record| record.first == Txid(1)).map(|record| record.checksum_after);
     let parent = parent(view.origin.parent, begins_with, others).filter(|_| !mutant("parent-not-named"));
-    let found = found(parent, view.origin.found, others);
+    let found = found(parent, others);
     let origin = v1::Origin { parent, found, cluster_uuid: log.cluster_uuid(), ..view.origin.clone() };
     let Some(encryption) = destination.encryption() else { return origin };
     v1::Origin {
@@ -147,13 +147,11 @@ pub(crate) fn origin_among(
     }
 }
 
-/// How far the `parent` has come among `others`, or the newest of them if it is not there. The database's file may have
-/// `reached` a later state, whose upload is still on its way.
-fn found(parent: Option<v1::State>, reached: Option<v1::State>, others: &[ObjectName]) -> Option<v1::State> {
+/// How far the `parent` has come among `others`, or the newest of them if it is not there.
+fn found(parent: Option<v1::State>, others: &[ObjectName]) -> Option<v1::State> {
     let is_parent = |name: &ObjectName| parent.is_some_and(|parent| parent.lineage == name.lineage.0);
     let newest = others.iter().max_by_key(|name| (is_parent(name), name.lineage, name.last))?;
-    let reached = reached.filter(|reached| reached.lineage == newest.lineage.0).map_or(0, |reached| reached.txid);
-    Some(v1::State { lineage: newest.lineage.0, txid: newest.last.0.max(reached), ..v1::State::default() })
+    Some(v1::State { lineage: newest.lineage.0, txid: newest.last.0, ..v1::State::default() })
 }
 
 /// Stores the origin of `lineage`, unless an earlier leader has.
@@ -287,9 +285,8 @@ mod tests {
         };
         let state = |lineage, txid| Some(v1::State { lineage, txid, ..v1::State::default() });
         let others = [(1, 7), (1, 4), (3, 2)].map(name);
-        assert_eq!(found(state(1, 5), state(1, 5), &others), state(1, 7));
-        assert_eq!(found(state(1, 7), state(1, 9), &others), state(1, 9), "uploads are on their way");
-        assert_eq!(found(state(4, 0), state(4, 9), &others), state(3, 2));
-        assert_eq!(found(state(1, 5), state(1, 5), &[]), None, "somebody may copy the parent here later");
+        assert_eq!(found(state(1, 5), &others), state(1, 7));
+        assert_eq!(found(state(4, 0), &others), state(3, 2));
+        assert_eq!(found(state(1, 5), &[]), None, "somebody may copy the parent here later");
     }
 }

@@ -106,10 +106,14 @@ fn continued_at(listing: &Listing, lineage: Lineage, parent: v1::State) -> Txid 
 
 /// Whether `next` continues the lineage that ends with `last` from its very end.
 fn has_all_of(listing: &Listing, next: Lineage, last: &SourceObject) -> bool {
-    // The upload of the state that it began with may have arrived after its origin.
-    let has_it = |parent: v1::State| last.name.last <= continued_at(listing, next, parent).max(Txid(parent.txid));
+    let has_it = |origin: &v1::Origin| {
+        let Some(parent) = origin.parent else { return false };
+        // Uploads of what its file had may have arrived after its origin.
+        let noted = if parent.lineage == last.name.lineage.0 { origin.noted_txid } else { 0 };
+        last.name.last <= continued_at(listing, next, parent).max(Txid(parent.txid.max(noted)))
+    };
     // Numbered lineages do not say when they began.
-    listing.origins.get(&next).and_then(|origin| origin.parent).is_some_and(has_it) || next.began_ms() == 0
+    listing.origins.get(&next).is_some_and(has_it) || next.began_ms() == 0
 }
 
 /// The object that leads to the newest state of a lineage.
@@ -162,15 +166,15 @@ mod tests {
     }
 
     #[test]
-    fn a_late_upload_of_the_state_that_the_next_lineage_began_with_is_no_fork() {
-        let has_all = |checksum| {
+    fn a_late_upload_of_what_the_next_lineages_file_had_is_no_fork() {
+        let has_all = |(checksum, noted_txid)| {
             let next = Lineage::new(1_800_000_000_000, 0);
             let objects = vec![object(1, 3, 30), object(1, 4, 40), object(next.0, 1, checksum)];
             let parent = Some(v1::State { lineage: 1, txid: 3, checksum: 30, fenced: false });
-            let origins = [(next, v1::Origin { parent, ..v1::Origin::default() })].into();
+            let origins = [(next, v1::Origin { parent, noted_txid, ..v1::Origin::default() })].into();
             has_all_of(&Listing { objects, origins, ..Listing::default() }, next, &object(1, 4, 40))
         };
-        assert_eq!([30, 40, 99].map(has_all), [false, true, false]);
+        assert_eq!([(30, 3), (40, 3), (99, 3), (99, 4)].map(has_all), [false, true, false, true]);
     }
 
     #[test]
