@@ -131,6 +131,55 @@ fn a_duplicate_is_refused_once_the_original_has_gone_on_even_if_every_node_is_lo
     ship(&mut cluster, &fresh, 5);
 }
 
+/// Loses the cluster, and begins another with `database` while the directory of the destination "one" is not mounted,
+/// and "two" is empty. Returns what a restore from "one" does after it is back.
+fn restore_after_a_blind_start(cluster: &mut Cluster, database: &Path) -> Result<PathBuf, String> {
+    cluster.lose_nodes();
+    fs::create_dir(cluster.path("away")).unwrap();
+    for name in ["one", "two"] {
+        fs::rename(cluster.path(name), cluster.path(&format!("away/{name}"))).unwrap();
+    }
+    cluster.replace_destination("/one\"", "/mount/point/one\"");
+    application::write(database, SEED, Some(3));
+    cluster.move_database(database.to_owned());
+    cluster.start_nodes();
+    cluster.start_agent();
+    cluster.sync_until_done("app", "quorum", TIMEOUT);
+    fs::create_dir(cluster.path("mount")).unwrap();
+    fs::rename(cluster.path("away"), cluster.path("mount/point")).unwrap();
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.restore(&format!("file://{}/app", cluster.path("mount/point/one").display()), &[])
+}
+
+#[test]
+fn an_old_copy_that_was_followed_while_a_destination_was_away_is_a_fork_there() {
+    for is_left_behind in [false, true] {
+        let (mut cluster, original) = stopped();
+        let copy = duplicate(&original, cluster.path("copy.db"));
+        let (old, current) = if is_left_behind { (original, copy) } else { (copy, original) };
+        let shared = note_of(&old).stopped_at;
+        ship(&mut cluster, &current, 5);
+        cluster.take_agent().kill();
+        let asked = restore_after_a_blind_start(&mut cluster, &old).unwrap_err();
+        assert!(asked.contains("with --lineage:"), "{asked}");
+        assert!(cluster.log_of("node1").contains("lacked when this cluster began to follow it"));
+        let source = format!("file://{}/app", cluster.path("mount/point/one").display());
+        let history = stdout(&seawall(["history", &source]));
+        assert!(history.contains(&format!("after txid {shared}")), "{history}");
+    }
+}
+
+#[test]
+fn the_current_file_continues_a_destination_that_was_away_even_if_its_note_lags() {
+    let (mut cluster, database) = stopped();
+    let lagging = FileNote { stopped_at: 0, ..note_of(&database) };
+    ship(&mut cluster, &database, 5);
+    cluster.take_agent().kill();
+    local::set_attribute(&database, FILE_NOTE, &lagging.encode_to_vec()).unwrap();
+    let restored = restore_after_a_blind_start(&mut cluster, &database).unwrap();
+    assert_eq!(application::read_commits(&restored), 13);
+}
+
 #[test]
 fn after_a_loss_a_salvaged_duplicate_is_followed_but_not_one_with_an_earlier_state() {
     let (mut cluster, original) = stopped();

@@ -95,6 +95,10 @@ impl DatabaseState {
         self.displaced_copy = command.displaced_copy;
         self.file = command.file;
         self.claimed_at = index;
+        // Until the first transaction, another file may come. One that was claimed before has this lineage in its note.
+        if self.head.txid == 0 && command.provenance.as_ref().is_none_or(|file| file.lineage != self.head.lineage) {
+            self.origin.provenance.clone_from(&command.provenance);
+        }
         if self.open.take().is_some() {
             sometimes("transaction in parts cut off by a claim");
         }

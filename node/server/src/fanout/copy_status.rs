@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use seawall_destination::{Destination, NamedDestination};
+use seawall_destination::{Destination, DestinationError, NamedDestination};
 use seawall_host::probe::mutant;
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
@@ -12,7 +12,7 @@ use seawall_proto::position::Lineage;
 use seawall_proto::v1;
 use seawall_replica::state::{MAX_LABEL_BYTES, shorten};
 
-use super::uploaded::Uploaded;
+use super::uploaded::{Uploaded, may_be_behind};
 use super::visible::Visible;
 use crate::restore::{When, label_of_handover};
 
@@ -72,6 +72,13 @@ impl<'a> FollowedCopy<'a> {
         Self { origin: Some(origin), ..self }
     }
 
+    /// What its claim says about it, for the destinations that answer too late.
+    pub(crate) fn provenance(self) -> v1::Provenance {
+        let v1::ClaimRequest { moved, checksum, new_lineage: is_chosen, .. } = *self.claim;
+        let last_state = self.claim.last_state.as_ref().map(|state| v1::Head { wal: None, ..*state });
+        v1::Provenance { lineage: self.lineage.0, copy: self.copy, moved, last_state, checksum, is_chosen }
+    }
+
     /// Asks `destinations` about it. This takes eight seconds at most.
     pub async fn status(self, destinations: &[NamedDestination], database: &DatabaseName) -> CopyStatus {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
@@ -88,11 +95,8 @@ impl<'a> FollowedCopy<'a> {
         let visible: Vec<&Visible> = answers.iter().filter_map(|answer| answer.visible.as_ref()).collect();
         let origin = self.origin.or_else(|| visible.iter().find_map(|it| it.listing.origins.get(&self.lineage)));
         let last = handovers.iter().max();
-        // A copy that was followed without a commit has its own number and place, but no destination has heard of it.
-        let uploaded_from = last.map(|last| last.to).or(origin.map(|origin| origin.copy)).filter(|copy| *copy != 0);
-        let is_other = uploaded_from.is_some_and(|copy| copy != self.copy) && !mutant("idle-clone-followed-after-loss");
         if !Handover::is_given_up(&handovers, self.copy) {
-            let may_be_behind = is_other || self.claim.moved.is_some();
+            let may_be_behind = may_be_behind(&self.provenance(), last, origin);
             if !(may_be_behind && self.is_behind(&visible, deadline + STATE_TIMEOUT).await) {
                 return if visible.len() == answers.len() { CopyStatus::Current } else { CopyStatus::Unknown };
             }
@@ -110,7 +114,8 @@ impl<'a> FollowedCopy<'a> {
         database: &DatabaseName,
         deadline: Instant,
     ) -> Option<Answer<'n>> {
-        let handovers = time::timeout_at(deadline, self.handovers(&*named.destination, database)).await.ok()??;
+        let handovers = handovers_in(&*named.destination, database, self.lineage);
+        let handovers = time::timeout_at(deadline, handovers).await.ok()?.ok()?;
         let deadline = deadline + STATE_TIMEOUT;
         let visible = time::timeout_at(deadline, Visible::at(named, database)).await.ok().and_then(Result::ok);
         let continued_by = match &visible {
@@ -124,14 +129,7 @@ impl<'a> FollowedCopy<'a> {
     async fn is_behind(self, visible: &[&Visible], deadline: Instant) -> bool {
         let states = join_all(visible.iter().map(|visible| Uploaded::at(visible, self.lineage, deadline))).await;
         let uploaded = states.into_iter().flatten().reduce(Uploaded::merge);
-        uploaded.is_some_and(|it| it.is_ahead_of(self.claim)) && !mutant("stale-copy-followed-after-loss")
-    }
-
-    /// The handovers in its lineage; `None` if they cannot be listed.
-    async fn handovers(self, destination: &dyn Destination, database: &DatabaseName) -> Option<Vec<Handover>> {
-        let listed = destination.list(&format!("{database}/{}", Handover::prefix(self.lineage))).await.ok()?;
-        let names = listed.iter().filter_map(|object| object.name.strip_prefix(&format!("{database}/")));
-        Some(names.filter_map(|name| name.parse().ok()).collect())
+        uploaded.is_some_and(|it| it.is_ahead_of(&self.provenance())) && !mutant("stale-copy-followed-after-loss")
     }
 
     /// The label of the agent that began the newest lineage there with another copy, if that continues this one's, and
@@ -155,6 +153,36 @@ impl<'a> FollowedCopy<'a> {
         let has_fork = async || time::timeout_at(deadline, visible.has_fork()).await.unwrap_or(false);
         (is_other && is_later && !has_fork().await).then(|| origin.agent_label.clone())
     }
+}
+
+/// The last state that `file` is known to share with a destination, if that has a later one of its lineage. This is the
+/// judgement of [`FollowedCopy::status`], for a destination that answers after the claim.
+///
+/// # Errors
+/// The destination cannot be listed.
+pub(super) async fn last_shared_state(
+    named: &NamedDestination,
+    database: &DatabaseName,
+    file: &v1::Provenance,
+) -> Result<Option<v1::State>, DestinationError> {
+    let lineage = Lineage(file.lineage);
+    let handovers = handovers_in(&*named.destination, database, lineage).await?;
+    let visible = Visible::at(named, database).await?;
+    if !may_be_behind(file, handovers.iter().max(), visible.listing.origins.get(&lineage)) {
+        return Ok(None);
+    }
+    let uploaded = Uploaded::at(&visible, lineage, Instant::now() + ANSWER_TIMEOUT).await;
+    Ok(uploaded.and_then(|uploaded| uploaded.shared_with(file)))
+}
+
+async fn handovers_in(
+    destination: &dyn Destination,
+    database: &DatabaseName,
+    lineage: Lineage,
+) -> Result<Vec<Handover>, DestinationError> {
+    let listed = destination.list(&format!("{database}/{}", Handover::prefix(lineage))).await?;
+    let names = listed.iter().filter_map(|object| object.name.strip_prefix(&format!("{database}/")));
+    Ok(names.filter_map(|name| name.parse().ok()).collect())
 }
 
 /// The label of the agent that `handover` leads to.

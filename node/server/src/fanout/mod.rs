@@ -52,7 +52,7 @@ pub(crate) use name_key::agree_on_key;
 pub use name_key::with_key;
 pub use newer_state::{has_gone_on, newer_copy};
 pub use options::FanoutOptions;
-pub(crate) use origin::{origin_among, store_origin};
+pub(crate) use origin::{origin_among, store_origin, with_true_parent};
 pub(crate) use place::place_of;
 pub use registry::FanoutHandle;
 pub use retention::{expired, wanted};

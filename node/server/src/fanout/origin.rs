@@ -14,6 +14,7 @@ use seawall_proto::v1;
 use seawall_proto::v1::command::Command;
 use seawall_replica::state::DatabaseView;
 
+use super::copy_status::last_shared_state;
 use super::fence::{FenceStatus, ensure_fence, fence_of};
 use super::handovers::RecordedCopy;
 use super::name_key::agree_on_key;
@@ -116,7 +117,11 @@ pub(super) async fn record_origin(
     }
     let others: Vec<ObjectName> = others.into_iter().map(|(name, _)| name).collect();
     let fence = fence_status.as_ref().map_or(0, FenceStatus::own);
-    let origin = v1::Origin { fence, ..origin_among(&**log, destination, database, &view, &others) };
+    let mut origin = v1::Origin { fence, ..origin_among(&**log, destination, database, &view, &others) };
+    // If an earlier leader has stored it, it stays as it is.
+    if !names.iter().any(|(name, _)| *name == origin_name(lineage)) {
+        origin = with_true_parent(&**log, named, database, &view, origin).await?;
+    }
     if is_new && origin.parent.is_none() {
         warn_of_namesake(destination, database, &others, &view.origin).await;
     }
@@ -133,11 +138,11 @@ pub(crate) fn origin_among(
     others: &[ObjectName],
 ) -> v1::Origin {
     let lineage = Lineage(view.head.lineage);
-    let first = log.segments(database, lineage, Txid::NONE, 1).pop();
-    let begins_with = first.filter(|record| record.first == Txid(1)).map(|record| record.checksum_after);
+    let begins_with = begins_with(log, database, lineage);
     let parent = parent(view.origin.parent, begins_with, others).filter(|_| !mutant("parent-not-named"));
     let found = found(parent, others);
-    let origin = v1::Origin { parent, found, cluster_uuid: log.cluster_uuid(), ..view.origin.clone() };
+    let cluster_uuid = log.cluster_uuid();
+    let origin = v1::Origin { parent, found, cluster_uuid, provenance: None, ..view.origin.clone() };
     let Some(encryption) = destination.encryption() else { return origin };
     v1::Origin {
         first_checksum: begins_with.filter(|_| parent.is_none()).unwrap_or_default().0,
@@ -145,6 +150,47 @@ pub(crate) fn origin_among(
         recipients: encryption.recipients(),
         ..origin
     }
+}
+
+/// The checksum after the first transaction of `lineage`, if the log has that.
+fn begins_with(log: &dyn CommittedLog, database: &DatabaseName, lineage: Lineage) -> Option<Checksum> {
+    let first = log.segments(database, lineage, Txid::NONE, 1).pop()?;
+    (first.first == Txid(1)).then_some(first.checksum_after)
+}
+
+/// Corrects an `origin` if the file that the lineage began with lacks commits that this destination has.
+///
+/// The destination may have been away during the claim. It is too late for a refusal, so a restore has to ask which
+/// lineage is meant, unless an operator chose the file.
+///
+/// # Errors
+/// The destination's.
+pub(crate) async fn with_true_parent(
+    log: &dyn CommittedLog,
+    named: &NamedDestination,
+    database: &DatabaseName,
+    view: &DatabaseView,
+    origin: v1::Origin,
+) -> Result<v1::Origin, DestinationError> {
+    let is_of_parent = |file: &v1::Provenance| origin.found.is_some_and(|found| found.lineage == file.lineage);
+    let file =
+        view.origin.provenance.clone().filter(|file| is_of_parent(file) && !mutant("late-destination-not-asked"));
+    let Some(mut file) = file else { return Ok(origin) };
+    // No state has the last of these checksums, so the note decides.
+    let first = begins_with(log, database, Lineage(view.head.lineage));
+    file.checksum = file.checksum.or(first.map(|first| first.0)).or(Some(u64::MAX));
+    let Some(shared) = last_shared_state(named, database, &file).await? else { return Ok(origin) };
+    let origin = v1::Origin { parent: Some(shared), noted_txid: shared.txid, ..origin };
+    if file.is_chosen {
+        return Ok(origin);
+    }
+    tracing::warn!(
+        "{} has commits of {database} that {} lacked when this cluster began to follow it. `seawall history` shows \
+         both lineages, and a restore from there asks for --lineage",
+        named.destination.url(),
+        origin.agent_label
+    );
+    Ok(v1::Origin { found: Some(v1::State { checksum: 0, ..shared }), ..origin })
 }
 
 /// How far the `parent` has come among `others`, or the newest of them if it is not there.

@@ -49,7 +49,7 @@ use self::receipt::{invalid, not_leader};
 pub use self::streams::Streams;
 use self::too_large::TooLarge;
 use crate::failures::Failures;
-use crate::fanout::{FanoutHandle, shown_label};
+use crate::fanout::{FanoutHandle, FollowedCopy, shown_label};
 use crate::security::Caller;
 use crate::service::admission::Admission;
 use crate::service::quota::Quotas;
@@ -181,6 +181,7 @@ impl Shared {
             Some(_) => {}
         }
         let label = shown_label(&request.agent_label);
+        let provenance = FollowedCopy::of(&request).map(FollowedCopy::provenance);
         let claim = v1::ClaimCommand {
             database: request.database,
             agent_id: request.agent_id,
@@ -190,6 +191,7 @@ impl Shared {
             file,
             noted: request.noted,
             noted_txid: request.last_state.map_or(0, |state| state.txid),
+            provenance,
             displaced_copy,
         };
         let command = v1::Command { command: Some(v1::command::Command::Claim(claim)) };

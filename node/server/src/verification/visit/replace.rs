@@ -15,7 +15,7 @@ use super::super::proof::ProveError;
 use super::super::repairer::{Kind, Put, ReplaceError, snapshot_name};
 use super::super::sources::{Source, fill, sources};
 use super::{VerifyError, Visit};
-use crate::fanout::{origin_among, store_origin};
+use crate::fanout::{origin_among, store_origin, with_true_parent};
 use crate::restore::{Listing, SearchScope, SourceObject, list_segments};
 
 /// Records to read from the position log at a time.
@@ -49,6 +49,8 @@ impl Visit<'_> {
         let origin = origin_among(&self.context.replica, &*named.destination, self.database, self.view, &others);
         // If the parent is known, its objects must not count: they may be newer than this lineage by now.
         let origin = v1::Origin { parent: self.view.origin.parent.or(origin.parent), ..origin };
+        let origin = with_true_parent(&self.context.replica, named, self.database, self.view, origin);
+        let origin = origin.await.map_err(failed)?;
         let creation = store_origin(&*named.destination, self.database, lineage, &origin).await.map_err(failed)?;
         if creation == Creation::AlreadyExists {
             return Ok(listing);
