@@ -95,7 +95,7 @@ impl<F: AsyncFn() -> bool> Judge<'_, F> {
             CopyStatus::Superseded(_) if restored.is_some_and(is_in_history) => Verdict::Replaceable,
             CopyStatus::Superseded(label) => {
                 // A node that lags knows less than the destinations that have spoken.
-                let other = match view.filter(|view| view.agent_label == label) {
+                let other = match view.filter(|view| view.agent_label == label && view.has_newest_state()) {
                     Some(view) => other_copy(replica, name, view, claim.checksum).await,
                     None => newer_copy(&destinations, name, claim.checksum, label).await,
                 };
@@ -118,12 +118,17 @@ impl<F: AsyncFn() -> bool> Judge<'_, F> {
         let may_be_known = followed.is_some() || restored.is_some() || replica.database(name).is_some();
         let view = if may_be_known && (self.is_current)().await { replica.database(name) } else { None };
         let destinations = with_key(&self.node.destinations().list(), claim.key);
+        let judge = async |followed: FollowedCopy<'_>| {
+            time::timeout_at(deadline, followed.status(&destinations, name)).await.unwrap_or(CopyStatus::Unknown)
+        };
         match (view, followed, restored) {
+            (Some(view), Some(followed), _) if view.lost_txid().is_some() => match judge(followed).await {
+                CopyStatus::Current => status_in(replica, name, view, claim),
+                status => status,
+            },
             (Some(view), ..) if view.head.txid > 0 => status_in(replica, name, view, claim),
             (Some(view), ..) if is_same_place(&view, claim) => CopyStatus::Current,
-            (_, Some(followed), _) => {
-                time::timeout_at(deadline, followed.status(&destinations, name)).await.unwrap_or(CopyStatus::Unknown)
-            }
+            (_, Some(followed), _) => judge(followed).await,
             (.., Some(state)) if has_gone_on(&destinations, name, state, deadline).await => {
                 CopyStatus::Superseded(String::new())
             }

@@ -57,6 +57,16 @@ impl DatabaseView {
             Some((name.as_str(), Txid(ahead.txid)))
         })
     }
+
+    /// The last txid that any of these has.
+    pub fn lost_txid(&self) -> Option<Txid> {
+        self.ahead().map(|(_, txid)| txid).max()
+    }
+
+    /// Whether the cluster has the newest state. If not, only destinations may know which copy was followed last.
+    pub fn has_newest_state(&self) -> bool {
+        self.head.txid > 0 && self.lost_txid().is_none()
+    }
 }
 
 /// Who leads, as this node sees it.

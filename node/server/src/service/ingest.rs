@@ -36,7 +36,7 @@ use seawall_proto::position::Lineage;
 use seawall_proto::v1::{self, claim_response, get_head_response};
 use seawall_proto::{MAX_MESSAGE_BYTES, v1::ingest_server::IngestServer};
 use seawall_replica::consensus::{ProposeError, Replica};
-use seawall_replica::state::Applied;
+use seawall_replica::state::{Applied, DatabaseView};
 use seawall_replica::store::image::ImageStore;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -135,7 +135,8 @@ impl Shared {
         }
         let time = self.wait_for_clocks().await?;
         // This takes time, in which another claim may be granted.
-        let successor = self.successor_before_loss(&database, &request).await;
+        let successor = self.successor_before_loss(&database, &request).await?;
+        let lost_state = if successor.is_none() { self.lost_state(&database, &request).await } else { None };
         let (streaming, granted) = self.streams.holder(&database);
         // `None` if that agent stopped cleanly.
         let recorded = self.replica.database(&database).filter(|view| view.agent_id != 0);
@@ -167,7 +168,8 @@ impl Shared {
         let displaced_copy = view.as_ref().map_or(0, |view| displaced_by(view, &request));
         let file = numbered(view.as_ref(), &request);
         let is_same_file = is_same_file(known, request.file);
-        if let Some(other) = successor.filter(|_| view.as_ref().is_none_or(|view| view.head.txid == 0)) {
+        let is_undecided = !view.as_ref().is_some_and(DatabaseView::has_newest_state);
+        if let Some(other) = successor.filter(|_| is_undecided) {
             return Ok(Outcome::OtherCopy(other));
         }
         match view {
@@ -175,10 +177,15 @@ impl Shared {
                 let admitted = self.quotas.admit_new(&database);
                 admitted.map_err(|error| Status::resource_exhausted(error.to_string()))?;
             }
-            Some(view) if !may_follow(&self.replica, &database, &view, &request, is_shipping) => {
-                return Ok(Outcome::OtherCopy(other_copy(&self.replica, &database, view, request.checksum).await));
-            }
-            Some(_) => {}
+            Some(view) if may_follow(&self.replica, &database, &view, &request, is_shipping) => {}
+            Some(view) => match lost_state.filter(|_| is_undecided) {
+                // The file has exactly that state.
+                Some(lost) if lost.found == lost.head => {}
+                Some(lost) => return Ok(Outcome::OtherCopy(lost)),
+                None => {
+                    return Ok(Outcome::OtherCopy(other_copy(&self.replica, &database, view, request.checksum).await));
+                }
+            },
         }
         let label = shown_label(&request.agent_label);
         let provenance = FollowedCopy::of(&request).map(FollowedCopy::provenance);

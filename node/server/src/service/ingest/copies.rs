@@ -55,40 +55,70 @@ fn find(replica: &Replica, database: &DatabaseName, lineage: Lineage, checksum: 
 }
 
 impl Shared {
-    /// The refusal, if this cluster has no state of the database, and the one before it followed another copy than the
-    /// claimed one. Being the first to ask must not make an old copy the newest state.
+    /// The refusal, if this cluster lacks the newest state of the database, and the lost nodes followed another copy than
+    /// the claimed one. Being the first to ask must not make an old copy the newest state.
+    ///
+    /// # Errors
+    /// The file may lack commits that a destination is known to have, and that does not answer.
     pub(super) async fn successor_before_loss(
         &self,
         database: &DatabaseName,
         claim: &v1::ClaimRequest,
-    ) -> Option<OtherCopy> {
+    ) -> Result<Option<OtherCopy>, Status> {
+        let view = self.replica.database(database);
+        let ahead =
+            view.as_ref().and_then(DatabaseView::lost_txid).filter(|_| !mutant("survivor-trusts-its-old-state"));
         // The right agent may have claimed the database, and been interrupted during its first transaction.
-        let is_undecided = self.replica.database(database).is_none_or(|view| {
-            let is_known = is_same_file(view.file, claim.file) && is_same_place(&view, claim);
+        let is_empty = view.as_ref().is_none_or(|view| {
+            let is_known = is_same_file(view.file, claim.file) && is_same_place(view, claim);
             let is_rival = FollowedCopy::of(claim).is_some() && !is_known;
             view.head.txid == 0 && is_rival && !mutant("empty-lineage-open-to-old-copies")
         });
-        if claim.new_lineage || mutant("old-copy-followed") || !is_undecided {
-            return None;
+        if claim.new_lineage || mutant("old-copy-followed") || !is_empty && ahead.is_none() {
+            return Ok(None);
         }
         if let Some(copy) = FollowedCopy::of(claim).filter(|_| !mutant("handovers-ignored")) {
-            let destinations = with_key(&self.fanout.destinations().list(), claim.key);
-            match copy.status(&destinations, database).await {
+            let mut destinations = with_key(&self.fanout.destinations().list(), claim.key);
+            if let (Some(view), Some(ahead)) = (&view, ahead) {
+                // The others may have missed a move.
+                destinations.retain(|named| view.ahead().any(|it| it == (&named.name, ahead)));
+            }
+            let lacked = ahead.filter(|ahead| claim.last_state.as_ref().is_none_or(|state| state.txid < ahead.0));
+            match (copy.status(&destinations, database).await, lacked) {
                 // The agent asks again, with a checksum.
-                CopyStatus::Superseded(_) if claim.checksum.is_none() => return Some(OtherCopy::default()),
-                CopyStatus::Superseded(label) => {
-                    return Some(newer_copy(&destinations, database, claim.checksum, label).await);
+                (CopyStatus::Superseded(_), _) if claim.checksum.is_none() => return Ok(Some(OtherCopy::default())),
+                (CopyStatus::Superseded(label), _) => {
+                    return Ok(Some(newer_copy(&destinations, database, claim.checksum, label).await));
+                }
+                (CopyStatus::Unknown, Some(txid)) => {
+                    return Err(Status::unavailable(format!(
+                        "this file may be out of date: the destination that has txid {txid} of `{database}` does not \
+                         answer. Wait for it, or start this agent once with `--new-lineage {database}`"
+                    )));
                 }
                 // After a loss, this concerns all databases.
-                CopyStatus::Unknown if self.unanswered.lock().fail(false, Instant::now()) => tracing::warn!(
+                (CopyStatus::Unknown, None) if self.unanswered.lock().fail(false, Instant::now()) => tracing::warn!(
                     %database,
                     "destinations do not say in time whether this database had moved to another host: following the \
                      first copy that an agent brings"
                 ),
-                CopyStatus::Unknown | CopyStatus::Current => {}
+                (CopyStatus::Unknown | CopyStatus::Current, _) => {}
             }
         }
-        claim.is_superseded.then(OtherCopy::default)
+        Ok(claim.is_superseded.then(OtherCopy::default))
+    }
+
+    /// What destinations say about the newest state and the claimed file, if the cluster has lost that state in a
+    /// recovery. Without the file's checksum they are not asked: the agent claims again.
+    pub(super) async fn lost_state(&self, database: &DatabaseName, claim: &v1::ClaimRequest) -> Option<OtherCopy> {
+        let view = self.replica.database(database)?;
+        let (checksum, ahead) = (claim.checksum?, view.lost_txid()?);
+        let other = newer_copy(&self.fanout.destinations().list(), database, Some(checksum), String::new()).await;
+        other
+            .head
+            .as_ref()
+            .is_some_and(|head| head.lineage == view.head.lineage && head.txid >= ahead.0)
+            .then_some(other)
     }
 
     /// The key for the note of a file that the cluster follows from now on. If the cluster needs one and has none, it

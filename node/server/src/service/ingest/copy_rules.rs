@@ -10,13 +10,21 @@ use seawall_replica::state::DatabaseView;
 use crate::fanout::{FollowedCopy, shown_label};
 
 /// The copy that the cluster has followed so far is acceptable, whatever happened to it. Another one must have the
-/// newest state, or must have been restored from it.
+/// newest state, or must have been restored from it. After a recovery, that state may be only at a destination.
 pub(super) fn is_acceptable(
     view: &DatabaseView,
     last_change: Txid,
     claim: &v1::ClaimRequest,
     is_shipping: bool,
 ) -> bool {
+    let ahead = view.lost_txid();
+    let last_change = last_change.max(ahead.unwrap_or_default());
+    // The lost nodes may have followed a copy that this one has never heard of.
+    let has_lost_commits = |state: &v1::Head| {
+        FollowedCopy::of(claim).is_some()
+            && state.lineage == view.head.lineage
+            && ahead.is_some_and(|ahead| state.txid >= ahead.0)
+    };
     let is_newest = |noted: v1::State| {
         noted.lineage == view.head.lineage && (last_change.0.max(1)..=view.head.txid).contains(&noted.txid)
     };
@@ -25,7 +33,8 @@ pub(super) fn is_acceptable(
         || mutant("old-copy-followed")
         // The application has replaced the file while the agent was running.
         || view.agent_id == claim.agent_id && view.agent_id != 0
-        || claim.checksum == Some(view.head.checksum)
+        || claim.checksum == Some(view.head.checksum) && ahead.is_none()
+        || claim.last_state.as_ref().is_some_and(has_lost_commits)
         || claim.noted.is_some_and(is_newest)
         || claim.file.is_some_and(|file| file.copy != 0 && file.copy == view.displaced_copy)
         || is_followed(view, last_change, claim, is_shipping)
@@ -183,6 +192,22 @@ mod tests {
 
     fn claim(agent_label: &str, file: Option<v1::FileId>) -> v1::ClaimRequest {
         v1::ClaimRequest { agent_id: 2, agent_label: agent_label.to_owned(), file, ..v1::ClaimRequest::default() }
+    }
+
+    #[test]
+    fn the_newest_state_of_a_recovered_cluster_may_be_at_a_destination() {
+        let ahead = Some(v1::Ahead { txid: 8, head: 9, epoch: 1 });
+        let destinations = [("s3".to_owned(), v1::DestinationProgress { ahead, ..Default::default() })].into();
+        let view = DatabaseView { destinations, ..view(7) };
+        let accepts = |noted_txid, shipped_txid, checksum| {
+            let noted = Some(v1::State { lineage: 5, txid: noted_txid, ..v1::State::default() });
+            let last_state = Some(v1::Head { lineage: 5, txid: shipped_txid, ..v1::Head::default() });
+            let claim = v1::ClaimRequest { noted, last_state, checksum, ..claim("two:/app.db", file(2, 8)) };
+            is_acceptable(&view, Txid(3), &claim, false)
+        };
+        assert!(accepts(0, 8, None) && !accepts(0, 7, None), "a copy that the lost nodes followed");
+        assert!(accepts(8, 8, None) && !accepts(3, 3, None), "a restored one");
+        assert!(!accepts(0, 3, Some(99)), "it only has what this node has");
     }
 
     #[test]
