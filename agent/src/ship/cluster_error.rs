@@ -23,7 +23,7 @@ pub(crate) enum ClusterError {
     /// Nodes answer, but none of them belongs to the cluster that this agent has shipped to.
     #[error(
         "the nodes that answer belong to another cluster, not to the one that this agent has shipped to: restart the \
-         agent if the other one replaces it. Tried {0}"
+         agent if the other one replaces it, but not if these are nodes that a recovery gave up. Tried {0}"
     )]
     Foreign(String),
     /// No node has the page hashes.

@@ -59,7 +59,7 @@ pub(super) async fn restore_all(
         return Ok(());
     }
     Err(CommandError::failure(format!(
-        "{} of {} databases were not restored; run the same command with --if-db-not-exists to retry them:\n{}",
+        "{} of {} databases were not restored. Once the causes are gone, --if-db-not-exists retries only these:\n{}",
         failures.len(),
         databases.len(),
         failures.join("\n")
