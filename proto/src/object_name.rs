@@ -188,6 +188,14 @@ pub fn number_of_fence(name: &str) -> Option<u64> {
     (fence_name(number) == name).then_some(number)
 }
 
+/// How the names of recovery marks begin. They are at the root of a destination.
+pub const RECOVERY_MARKS: &str = ".seawall-recovery-";
+
+/// The name of the object which says that the cluster with this uuid was recovered, and has another one now.
+pub fn recovery_mark_name(cluster: &[u8]) -> String {
+    cluster.iter().fold(RECOVERY_MARKS.to_owned(), |name, byte| name + &format!("{byte:02x}"))
+}
+
 /// The lineage of an origin, by its name.
 pub fn lineage_of_origin(name: &str) -> Option<Lineage> {
     name.strip_prefix('@')?.strip_suffix("/origin")?.parse().ok()

@@ -50,7 +50,7 @@ fn ship(cluster: &mut Cluster, database: &Path, commits: i64) {
 }
 
 /// Returns the reason.
-fn assert_refused(cluster: &mut Cluster, database: &Path) -> String {
+pub fn assert_refused(cluster: &mut Cluster, database: &Path) -> String {
     cluster.move_database(database.to_owned());
     cluster.start_agent();
     let mut error = String::new();

@@ -16,7 +16,7 @@ use seawall_encryption::{Access, Identities, NameKey, NotOpened, Opener, Recipie
 
 pub use self::digests::{Pace, Sealed};
 pub use self::names::AgreedKeys;
-use self::names::{History, Names, Stored, digest_of, has_checksum, history_of, is_fence, is_shared, stored_prefix};
+use self::names::{History, Names, Stored, digest_of, has_checksum, history_of, is_public, is_shared, stored_prefix};
 use self::sealing::{seal, seal_streaming};
 use super::{ByteStream, Creation, Destination, DestinationError, ListedObject};
 
@@ -168,7 +168,7 @@ impl Destination for EncryptedDestination {
     }
 
     async fn create(&self, name: &str, parts: Vec<Bytes>) -> Result<Creation, DestinationError> {
-        let Some(recipients) = self.recipients.as_ref().filter(|_| !is_fence(name)) else {
+        let Some(recipients) = self.recipients.as_ref().filter(|_| !is_public(name)) else {
             return self.inner.create(name, parts).await;
         };
         let (access, stored) = (self.access_to(name)?, self.stored(name)?);
@@ -197,7 +197,7 @@ impl Destination for EncryptedDestination {
     }
 
     async fn read(&self, name: &str, offset: u64, length: u64) -> Result<Bytes, DestinationError> {
-        if is_fence(name) {
+        if is_public(name) {
             return self.inner.read(name, offset, length).await;
         }
         if let Some(read) = self.read_opened(name, offset, length).await {

@@ -162,6 +162,17 @@ impl Survivor {
         self.identity.raft_id()
     }
 
+    /// The uuid of its cluster, before the recovery.
+    pub fn cluster_uuid(&self) -> [u8; cluster_uuid::LENGTH] {
+        self.identity.cluster().unwrap_or_default()
+    }
+
+    /// Whether the cluster has uploaded anything to the destination with this name.
+    pub fn has_used(&self, destination: &str) -> bool {
+        let mut progress = self.state.databases().values().filter_map(|it| it.destinations.get(destination));
+        progress.any(|progress| progress.watermark > 0)
+    }
+
     /// The newest state of each database.
     pub fn heads(&self) -> impl Iterator<Item = (&DatabaseName, &v1::Head)> {
         self.state.databases().iter().map(|(name, database)| (name, &database.head))
@@ -199,7 +210,7 @@ impl Survivor {
         let asking = peer.identify(v1::IdentifyRequest { cluster: self.identity.name().to_owned() });
         let answer = time::timeout(RESPONSE_TIMEOUT, asking).await.map_err(|_elapsed| "no answer".to_owned())?;
         let answer = answer.map_err(|status| status.message().to_owned())?.into_inner();
-        let own = self.identity.cluster().unwrap_or_default();
+        let own = self.cluster_uuid();
         if cluster_uuid::continues(&answer.cluster_uuid, &own) {
             return Ok(Answer::Recovered);
         }
@@ -230,8 +241,7 @@ impl Survivor {
     }
 
     async fn carry_out(mut self, taken: &[Taken]) -> Result<(), RecoverError> {
-        let cluster = self.identity.cluster().unwrap_or_default();
-        let cluster = cluster_uuid::recovered_by(self.raft_id(), cluster).ok_or(RecoverError::TooOften)?;
+        let cluster = cluster_uuid::recovered_by(self.raft_id(), self.cluster_uuid()).ok_or(RecoverError::TooOften)?;
         let vote = self.log.state().vote.and_then(|vote| v1::Vote::decode(vote).ok()).unwrap_or_default();
         // As if this node had been elected once more: no other entry ever had these ids.
         let term = vote.term.max(self.last.term) + 1;

@@ -92,9 +92,9 @@ pub(super) async fn record_origin(
     let is_useless = known.is_some_and(|known| known.watermark > 0) && leads_nowhere(&listed, lineage);
     let (own, others): (Vec<_>, Vec<_>) = listed.into_iter().partition(|(name, _)| name.lineage == lineage);
     let is_new = own.is_empty();
-    if !known.is_some_and(|known| known.detached)
-        && let Some(newest) = lost(log, named, &view, (database, own)).await?
-    {
+    // The next object for a detached destination spans whatever it has before the head.
+    let is_spanned = known.is_some_and(|it| it.detached) && own.iter().all(|(name, _)| name.last.0 < view.head.txid);
+    if !is_spanned && let Some(newest) = lost(log, named, &view, (database, own)).await? {
         let (url, name, object) = (destination.url().to_owned(), database.clone(), newest.to_string());
         let taken = |cause| UploadError::Taken { destination: url, database: name, newest: object, cause };
         log.continue_after(database, newest.last).await.map_err(taken)?;

@@ -16,6 +16,7 @@ use seawall_proto::v1::remove_command::Step;
 use seawall_replica::state::{Applied, RemovedDatabase};
 
 use super::CommittedLog;
+use super::recovery_mark::check_recovery_mark;
 use super::sweep::delete_all;
 use crate::restore::{SourceObject, borrowed, list_segments};
 
@@ -77,7 +78,11 @@ impl Remover {
         for removed in self.log.removed().into_iter().filter(|removed| removed.at_destinations) {
             let mut is_clean = removed.time_ms.saturating_add(LAST_UPLOAD_MS) <= now_ms;
             for named in &self.destinations {
-                match clean_one(named, &removed).await {
+                let cleaned = async {
+                    check_recovery_mark(&*named.destination, &self.log.cluster_uuid()).await?;
+                    clean_one(named, &removed).await
+                };
+                match cleaned.await {
                     Ok(none_left) => is_clean &= none_left,
                     Err(error) => {
                         is_clean = false;

@@ -18,6 +18,7 @@ use seawall_replica::consensus::ProposeError;
 use seawall_replica::state::is_below;
 
 use super::CommittedLog;
+use super::recovery_mark::check_recovery_mark;
 use super::retention::{FloorChange, ListedHistory, after, judge_all, wanted};
 use crate::failures::Failures;
 use crate::restore::{DestinationSource, SourceObject, borrowed, lineages, list_segments, time_of_state};
@@ -194,6 +195,10 @@ impl Sweeper {
 
     async fn delete(&self, database: &DatabaseName, paths: Vec<String>) -> Result<(), DestinationError> {
         let is_any = !paths.is_empty();
+        if is_any {
+            // A cluster that was recovered without these nodes may build on an older state.
+            check_recovery_mark(&*self.named.destination, &self.log.cluster_uuid()).await?;
+        }
         delete_all(&self.named, database, paths).await?;
         if is_any {
             sometimes("expired object deleted");

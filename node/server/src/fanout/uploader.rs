@@ -93,7 +93,9 @@ impl Uploader {
             }
             // Record a new lineage's origin as soon as possible: it does not continue what others upload from now on.
             if self.is_unknown() && self.has_begun() && !self.uploads.is_failing() {
-                self.record_origin().await;
+                if !self.is_locked_out().await {
+                    self.record_origin().await;
+                }
                 continue;
             }
             let (close_to, snapshot_wanted, asked) = {
@@ -121,7 +123,7 @@ impl Uploader {
                 merge_retry_at: self.merge_attempts.retry_at,
                 database_bytes: self.database_bytes,
             });
-            if !matches!(step, Step::Wait(_)) && self.is_replaced().await {
+            if !matches!(step, Step::Wait(_)) && (self.is_locked_out().await || self.is_replaced().await) {
                 continue;
             }
             match step {

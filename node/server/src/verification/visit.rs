@@ -24,6 +24,7 @@ use super::pace::PacedSource;
 use super::proof::ProveError;
 use super::repairer::{Kind, Repairer};
 use super::rivals::Rivals;
+use crate::fanout::check_recovery_mark;
 use crate::restore::plan::{self, Goal, Plan};
 use crate::restore::{
     ChainFault, DestinationSource, FaultCause, Listing, RestoreSource, SearchScope, SourceError, SourceObject,
@@ -82,6 +83,9 @@ pub(super) async fn verify(
     if view.ahead().any(|(name, _)| name == named.name) {
         return Ok(None);
     }
+    // Nodes that were given up would take the recovered cluster's objects for damaged, and replace them.
+    let checked = check_recovery_mark(&*named.destination, &context.replica.cluster_uuid()).await;
+    checked.map_err(|error| VerifyError::Destination(error.to_string()))?;
     let expected = Expected::at(&view, &named.name);
     let lineage = expected.lineage;
     let before = view.verifications.get(&named.name);

@@ -21,6 +21,7 @@ use seawall_replica::consensus::{
     ConfiguredNode, ConsensusOptions, RecoverError, Survivor, Taken, nodes_with_data, refound,
 };
 use seawall_replica::membership::{Answer, Member, objection};
+use seawall_server::fanout::store_recovery_mark;
 use seawall_server::restore::{find_databases, show_time};
 use seawall_server::security::open_node;
 use serde::Serialize;
@@ -163,6 +164,8 @@ impl RecoverArgs {
         let destinations = destinations.map(|config| seawall_destination::open(config, &process_environment));
         let destinations: Vec<NamedDestination> =
             destinations.collect::<Result<_, _>>().map_err(|error| CommandError::usage(error.to_string()))?;
+        // A directory that is not mounted must not pass for empty.
+        destinations.iter().filter(|it| survivor.has_used(&it.name)).for_each(|it| it.destination.mark_used());
         let elsewhere = newest_at(&destinations).await?;
         let databases = compare(&config, &heads, &elsewhere);
         if !self.json {
@@ -177,6 +180,7 @@ impl RecoverArgs {
             let others = if silent.is_empty() { &others } else { &silent };
             confirm(name, &others.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")).await?;
         }
+        lock_out(&survivor, &destinations, &elsewhere).await?;
         let taken = elsewhere.into_iter().filter_map(|((database, destination), (lineage, last))| {
             (lineage.0 == heads.get(&database)?.lineage).then_some(Taken { database, destination, last })
         });
@@ -270,6 +274,25 @@ async fn newest_at(destinations: &[NamedDestination]) -> Result<AtDestinations, 
     Ok(newest)
 }
 
+/// Keeps the lost nodes from writing to the destinations that are in use, should they return.
+async fn lock_out(
+    survivor: &Survivor,
+    destinations: &[NamedDestination],
+    elsewhere: &AtDestinations,
+) -> Result<(), CommandError> {
+    // This would create an unused directory, perhaps as root.
+    for named in destinations.iter().filter(|named| elsewhere.keys().any(|(_, name)| *name == named.name)) {
+        store_recovery_mark(&*named.destination, &survivor.cluster_uuid()).await.map_err(|error| {
+            CommandError::failure(format!(
+                "not recovered: cannot lock the lost nodes out of the destination {}: {error}. Repair it, and run this \
+                 again",
+                named.name
+            ))
+        })?;
+    }
+    Ok(())
+}
+
 /// Where the newest state of each database is, also of those that this node has not heard of.
 fn compare(config: &NodeConfig, heads: &Heads, elsewhere: &AtDestinations) -> Vec<RecoveredView> {
     let compare = |database: &DatabaseName| {
@@ -352,8 +375,8 @@ async fn confirm(cluster: &str, others: &str) -> Result<(), CommandError> {
     }
     print(&format!(
         "\nThese nodes must be shut down for good: {others}. If they still run, for example behind a network \
-         partition, they may acknowledge commits that this cluster will never have. They stop once they learn of the \
-         recovery."
+         partition, they may acknowledge commits that this cluster will never have, and mix them with its own \
+         at destinations. They stop once they learn of the recovery."
     ))?;
     let question = format!("To confirm, type the cluster's name, {cluster}: ");
     let answer = task::blocking(move || {

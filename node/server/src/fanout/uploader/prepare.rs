@@ -51,6 +51,12 @@ impl Uploader {
         self.context.target.state().is_replaced
     }
 
+    /// Whether nothing may be uploaded, because these nodes were given up, or the destination cannot say.
+    pub(super) async fn is_locked_out(&mut self) -> bool {
+        let checked = self.context.limits.check_recovery(&self.context.log.cluster_uuid()).await;
+        checked.map_err(|error| self.cannot_prepare(&error.into())).is_err()
+    }
+
     /// Whether the destination has nothing of the lineage, not even its origin.
     pub(super) fn is_unknown(&self) -> bool {
         self.progress.is_nothing() && self.recorded_origin.lineage != self.progress.lineage
