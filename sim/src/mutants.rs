@@ -190,6 +190,16 @@ pub const MUTANTS: &[Mutant] = &[
         "An old copy from another host does not become the newest state",
     ),
     mutant(
+        "survivor-trusts-its-old-state",
+        "A cluster that was recovered from a node that was behind follows the copy that this node last knew.",
+        "An old copy from another host does not become the newest state",
+    ),
+    mutant(
+        "given-up-nodes-upload",
+        "Nodes that a recovery has given up upload to the recovered cluster's destinations if they cannot reach it.",
+        "Nodes that were given up leave the recovered cluster's history alone",
+    ),
+    mutant(
         "later-lineages-ignored",
         "After the loss of a cluster, the next one follows a copy whose lineage was continued with another copy.",
         "An old copy from another host does not become the newest state",
@@ -348,6 +358,11 @@ pub const MUTANTS: &[Mutant] = &[
     mutant(
         "fork-passed-over",
         "A restore of the newest state takes the lineage that started last, although another one continued next to it.",
+        "A fork at a destination is always reported",
+    ),
+    mutant(
+        "late-destination-not-asked",
+        "A cluster that began with an old copy while a destination was away claims to continue the newest state there.",
         "A fork at a destination is always reported",
     ),
     mutant(

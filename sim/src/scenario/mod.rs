@@ -10,6 +10,7 @@ mod independence_watch;
 mod legacy;
 mod log_watch;
 mod lost_leader;
+mod lost_majority;
 mod membership_watch;
 mod play;
 mod positions;

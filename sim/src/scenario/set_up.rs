@@ -59,6 +59,17 @@ pub(super) fn set_up_again(
     put_up(&configuration, cluster, |number| application(&lost.hosts[number - 1]))
 }
 
+/// Sets up other hosts for the cluster of `stage`, with copies of its databases.
+///
+/// # Errors
+/// If a database cannot be copied.
+pub(super) fn set_up_other_hosts(stage: &Stage, directory: &TemporaryDirectory) -> anyhow::Result<Arc<Stage>> {
+    put_up(&stage.configuration, stage.cluster.clone(), |number| {
+        let machine = world::current().add_machine("other-application");
+        Ok(Arc::new(stage.hosts[number - 1].application.copy(machine, directory)?))
+    })
+}
+
 fn put_up(
     configuration: &Configuration,
     cluster: Arc<Cluster>,

@@ -27,30 +27,42 @@ const KNOWN: Duration = Duration::from_secs(1);
 /// Each cluster reports the other within this time, which is enough for several verifications.
 const NOTICED: Duration = Duration::from_secs(120);
 
-/// Plays both clusters, from the loss of the previous one to the final comparison. If the second is an `offshoot`, it
-/// continues the first one instead of the lost one, with clocks that are so far ahead.
+/// A second cluster that continues the first one instead of the lost one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Offshoot {
+    /// How far its clocks are ahead.
+    pub(super) ahead: Duration,
+    /// It begins with old duplicates while the destinations are away, and the first cluster commits nothing after that.
+    pub(super) is_unchecked: bool,
+}
+
+/// Plays both clusters, from the loss of the previous one to the final comparison.
 pub(super) async fn live(
     lost: Arc<Stage>,
     mut legacy: Legacy,
     directory: Arc<TemporaryDirectory>,
-    offshoot: Option<Duration>,
+    offshoot: Option<Offshoot>,
 ) {
     let seen: Vec<usize> = lost.cluster.buckets().iter().map(|bucket| bucket.journal().len()).collect();
     let both = match begin(&lost, &directory, offshoot).await {
         Ok(both) => both,
         Err(error) => return world::current().violate("the simulator can begin two clusters", error.to_string()),
     };
-    for stage in &both {
+    let busy = if offshoot.is_some_and(|it| it.is_unchecked) { &both[1..] } else { &both[..] };
+    for stage in busy {
         finale::heals(stage).await;
         finale::acknowledges_a_fresh_write(stage).await;
     }
+    lost.cluster.buckets().iter().for_each(|bucket| bucket.heal());
     time::sleep(KNOWN).await;
     for host in both.iter().flat_map(|stage| &stage.hosts) {
         host.application.stop().await;
     }
-    // Both now continue after the other has started, even if that one has not uploaded anything yet.
-    for stage in &both {
+    // These now continue after the other has started, even if that one has not uploaded anything yet.
+    for stage in busy {
         finale::takes_a_fresh_write(stage).await;
+    }
+    for stage in &both {
         legacy.is_left_alone(stage, &seen).await;
         legacy.take(stage);
     }
@@ -73,7 +85,7 @@ pub(super) async fn live(
 async fn begin(
     lost: &Stage,
     directory: &TemporaryDirectory,
-    offshoot: Option<Duration>,
+    offshoot: Option<Offshoot>,
 ) -> anyhow::Result<[Arc<Stage>; 2]> {
     let world = world::current();
     let pause = || world.draw(Stream::Faults, |random| random.duration(Duration::ZERO..Duration::from_secs(5)));
@@ -88,16 +100,23 @@ async fn begin(
     }
     let second = set_up_again(lost, "other-node", |host| {
         let copy = host.application.copy(world.add_machine("other-application"), directory)?;
-        if offshoot.is_some() {
-            host.application.sources().iter().zip(copy.sources()).try_for_each(|(from, to)| note_lineage(from, to))?;
+        if let Some(offshoot) = offshoot {
+            let mut pairs = host.application.sources().iter().zip(copy.sources());
+            pairs.try_for_each(|(from, to)| copy_note(from, to, offshoot.is_unchecked))?;
         }
         Ok(Arc::new(copy))
     })?;
-    if let Some(ahead) = offshoot {
-        second.cluster.nodes().iter().for_each(|node| world.jump_clock(node.machine, true, ahead));
-        first.hosts.iter().for_each(|host| host.start_application());
-    } else {
-        start(&first, pause()).await;
+    match offshoot {
+        Some(Offshoot { ahead, is_unchecked }) => {
+            second.cluster.nodes().iter().for_each(|node| world.jump_clock(node.machine, true, ahead));
+            if is_unchecked {
+                finale::takes_a_fresh_write(&first).await;
+                lost.cluster.buckets().iter().for_each(|bucket| bucket.change_faults(|faults| faults.gone = true));
+            } else {
+                first.hosts.iter().for_each(|host| host.start_application());
+            }
+        }
+        None => start(&first, pause()).await,
     }
     start(&second, pause()).await;
     Ok([first, second])
@@ -113,10 +132,11 @@ async fn start(stage: &Stage, pause: Duration) {
     time::sleep(pause).await;
 }
 
-/// Notes in a copy which lineage it comes from, if the original has a note.
-fn note_lineage(original: &Source, copy: &Source) -> io::Result<()> {
+/// Gives a copy the note of its original, if that has one: all of it, or only which lineage it comes from.
+fn copy_note(original: &Source, copy: &Source, is_whole: bool) -> io::Result<()> {
     let Some(value) = local::attribute(original.path(), FILE_NOTE) else { return Ok(()) };
-    let note = FileNote { state: FileNote::from_attribute(Some(value)).state, ..FileNote::default() };
+    let whole = FileNote::from_attribute(Some(value));
+    let note = if is_whole { whole } else { FileNote { state: whole.state, ..FileNote::default() } };
     local::set_attribute(copy.path(), FILE_NOTE, &note.encode_to_vec())
 }
 

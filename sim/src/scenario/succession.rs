@@ -16,10 +16,11 @@ use seawall_proto::v1::FileNote;
 use super::conclusion;
 use super::finale;
 use super::legacy::Legacy;
+use super::lost_majority;
 use super::positions::{self, PositionWatch};
 use super::retention_watch::RetentionWatch;
 use super::set_up::set_up_again;
-use super::side_by_side;
+use super::side_by_side::{self, Offshoot};
 use crate::application::copying::Copying;
 use crate::application::directory::TemporaryDirectory;
 use crate::application::source::Source;
@@ -32,6 +33,8 @@ use crate::world;
 const SIDE_BY_SIDE: f64 = 0.3;
 /// The share of these in which the second continues the first, which goes on too.
 const OFFSHOOT: f64 = 0.5;
+/// The share of the other runs in which the last cluster loses its majority, and is recovered from one node.
+const RECOVERED: f64 = 0.3;
 /// How far the clocks of a cluster are from those of the one before it, at most.
 const MAX_SKEW: Duration = Duration::from_secs(7_200);
 /// The share of losses before or during which a database has moved to another host.
@@ -84,10 +87,17 @@ pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
         if follower == followers && side_by_side {
             first.fault_counts.note("clusters-side-by-side", String::new);
             let offshoot = world::current().draw(Stream::Faults, |random| {
-                random.chance(OFFSHOOT).then(|| random.duration(Duration::ZERO..MAX_SKEW))
+                let is_offshoot = random.chance(OFFSHOOT);
+                is_offshoot.then(|| Offshoot {
+                    ahead: random.duration(Duration::ZERO..MAX_SKEW),
+                    is_unchecked: random.chance(0.5),
+                })
             });
-            if let Some(ahead) = offshoot {
+            if let Some(Offshoot { ahead, is_unchecked }) = offshoot {
                 first.fault_counts.note("offshoot-with-clocks-ahead", || format!("by {ahead:?}"));
+                if is_unchecked {
+                    first.fault_counts.note("offshoot-while-destinations-are-away", String::new);
+                }
             }
             return side_by_side::live(stage, legacy, directory, offshoot).await;
         }
@@ -95,6 +105,11 @@ pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
             Ok(next) => next,
             Err(error) => return world::current().violate("the simulator can begin a cluster", error.to_string()),
         };
+        let may_lose_majority = follower == followers && stage.configuration.nodes > 1;
+        if may_lose_majority && world::current().draw(Stream::Faults, |random| random.chance(RECOVERED)) {
+            first.fault_counts.note("majority-lost", String::new);
+            return lost_majority::live(stage, legacy, &directory).await;
+        }
         live(stage.clone(), &legacy, old_copy).await;
     }
 }

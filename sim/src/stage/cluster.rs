@@ -9,11 +9,12 @@ use parking_lot::{Mutex, MutexGuard};
 use seawall_destination::VerificationOptions;
 use seawall_host::net::Address;
 use seawall_host::{process, task, time};
-use seawall_replica::consensus::StartError;
+use seawall_replica::consensus::{ConfiguredNode, ConsensusOptions, StartError, Survivor, Taken};
 use seawall_server::config::{AlertsConfig, MemberConfig, NodeConfig};
+use seawall_server::fanout::store_recovery_mark;
 use seawall_server::node::{Node, NodeParts};
 use seawall_server::security::NodeSecurity;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use super::configuration::Configuration;
 use super::roster::{Change, Roster};
@@ -22,6 +23,9 @@ use crate::disk::{Crash, SimKv};
 use crate::fault_family::FaultFamily;
 use crate::random::Stream;
 use crate::world::{self, Machine};
+
+/// The name of every cluster.
+const NAME: &str = "sim";
 
 /// The port of every node.
 const PORT: u16 = 7400;
@@ -287,7 +291,7 @@ impl Cluster {
             data_dir: DATA_DIR.into(),
             listen: it.address.clone(),
             http: None,
-            cluster_name: "sim".to_owned(),
+            cluster_name: NAME.to_owned(),
             members: members.collect(),
             follows_lists: false,
             witness: self.is_witness(index),
@@ -312,6 +316,31 @@ impl Cluster {
             is_single_machine: false,
         };
         world.spawn_on(it.machine, run(config, parts, it.program.clone(), it.stop.clone()));
+    }
+
+    /// Does what `seawall cluster recover` does on a node that is down, and leaves it down.
+    ///
+    /// # Errors
+    /// Why the node's data or a destination could not be used.
+    pub async fn recover(&self, index: usize, taken: Vec<Taken>) -> anyhow::Result<()> {
+        let (world, it, id) = (world::current(), &self.nodes[index], index as u64 + 1);
+        let listed = vec![ConfiguredNode { id, address: it.address.to_string() }];
+        let log = self.configuration.sizes.log.clone();
+        let options = ConsensusOptions { log, ..ConsensusOptions::new(NAME.to_owned(), id, DATA_DIR.into(), listed) };
+        let (done, outcome) = oneshot::channel();
+        world.start(it.machine);
+        let destinations: Vec<_> = self.buckets.iter().map(Bucket::destination).collect();
+        let recovery = async move {
+            let survivor = Survivor::open(options).await?;
+            for destination in destinations {
+                store_recovery_mark(&*destination, &survivor.cluster_uuid()).await?;
+            }
+            anyhow::Ok(survivor.recover(&taken).await?)
+        };
+        world.spawn_on(it.machine, async move { drop(done.send(recovery.await)) });
+        let outcome = outcome.await;
+        self.crash(index, Crash::Power);
+        outcome?
     }
 
     /// Kills a node's program, as `kill -9` or a power failure does, with the same effect on its disk.
