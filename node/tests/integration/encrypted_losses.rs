@@ -121,6 +121,27 @@ fn after_the_loss_of_the_private_key_a_new_one_is_enough_to_restore() {
 }
 
 #[test]
+fn a_database_for_other_recipients_does_not_keep_the_others_from_being_restored() {
+    let (cluster, database) = shipped(1);
+    application::write(&database, SEED, Some(5));
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    let mut other = Cluster::new(1, "");
+    other.encrypt_destinations();
+    other.replace_destination(RECIPIENT, NEW_RECIPIENT);
+    other.ship();
+    other.sync_until_done("app", "all", TIMEOUT);
+    fs::rename(other.path("one/app"), cluster.path("one/another")).unwrap();
+
+    let [place, key, all] = ["one", "key.txt", "all"].map(|name| cluster.path(name).display().to_string());
+    let (url, text) = (format!("file://{place}"), |bytes| String::from_utf8(bytes).unwrap());
+    let listed = text(seawall(["databases", "--identity", &key, &url]).stdout);
+    assert!(listed.contains("\napp ") && listed.contains("\nanother "), "{listed}");
+    let error = text(seawall(["restore", "--all", "-o", &all, "--identity", &key, &url]).stderr);
+    assert!(error.contains("1 of 2 databases") && error.contains("encrypted for other recipients"), "{error}");
+    assert_eq!(application::read_commits(&cluster.path("all/app.db")), 5);
+}
+
+#[test]
 fn the_page_hashes_of_an_earlier_lineage_help_if_the_last_one_has_none() {
     let (mut cluster, database) = shipped(FILLER_BYTES);
     hashes(&cluster, "");

@@ -233,7 +233,7 @@ impl Destination for EncryptedDestination {
                     note(&mut unknown, history, object.name.clone());
                 }
             }
-            if !self.learn(unknown).await? {
+            if !self.learn(unknown, prefix).await? {
                 break;
             }
         }
@@ -262,7 +262,7 @@ impl Destination for EncryptedDestination {
         }
         // List again for the objects whose names can be read only now.
         let late: BTreeSet<History> = unknown.keys().cloned().collect();
-        self.learn(unknown).await?;
+        self.learn(unknown, prefix).await?;
         let mut show = |object: ListedObject| {
             let is_late = history_of(&object.name).is_some_and(|history| late.contains(&history));
             let shown = self.shown(object).filter(|shown| is_late && shown.encrypted);

@@ -140,6 +140,11 @@ impl Names {
         self.locked.lock().contains(history)
     }
 
+    /// Whether a reader has found any key.
+    pub(super) fn has_found_any(&self) -> bool {
+        !self.found.lock().is_empty()
+    }
+
     /// Whether a reader has found the key of a later history of the same database.
     pub(super) fn has_found_later(&self, history: &History) -> bool {
         self.found.lock().range(history.clone()..=(history.0.clone(), Lineage(u64::MAX))).next().is_some()

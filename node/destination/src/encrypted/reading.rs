@@ -21,8 +21,9 @@ impl EncryptedDestination {
     /// for any.
     ///
     /// A history for other recipients is an error only if no later one of its database can be read. After the loss of a
-    /// private key, a new cluster continues next to it.
-    pub(super) async fn learn(&self, unknown: Unknown) -> Result<bool, DestinationError> {
+    /// private key, a new cluster continues next to it. If the listed `prefix` is that of many databases, one that can
+    /// be read is enough: the others fail when they are used.
+    pub(super) async fn learn(&self, unknown: Unknown, prefix: &str) -> Result<bool, DestinationError> {
         let Some((first, _)) = unknown.first_key_value() else { return Ok(false) };
         let identities = match &self.identities {
             Some(identities) => identities,
@@ -35,6 +36,9 @@ impl EncryptedDestination {
         let has_new = !new.is_empty();
         let finding = new.into_iter().map(|(history, objects)| self.find_key(identities, history, objects));
         stream::iter(finding).buffer_unordered(AT_ONCE).try_collect::<()>().await?;
+        if !prefix.contains("/@") && self.names.has_found_any() {
+            return Ok(has_new);
+        }
         match histories.iter().find(|history| self.names.is_locked(history) && !self.names.has_found_later(history)) {
             Some((database, lineage)) => {
                 Err(self.refused(&format!("read {database}/@{lineage}"), NotOpened::OtherRecipients))
