@@ -56,7 +56,7 @@ impl Shared {
         }
         let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.into());
         let mut seen = 0;
-        let mut is_asked_for = false;
+        let (mut is_asked_for, mut is_over) = (false, false);
         loop {
             let leadership = self.replica.leadership();
             if !leadership.is_leader {
@@ -74,7 +74,7 @@ impl Shared {
             let is_fenced_off = self.fanout.is_fenced_off(&database, &wanted);
             let is_anywhere = receipt.destinations.values().any(|has| *has >= txid.0);
             receipt.reached |= request.until_safe && is_anywhere && !is_fenced_off;
-            if receipt.reached || is_fenced_off {
+            if receipt.reached || is_fenced_off || is_over {
                 return Ok(Outcome::Receipt(receipt));
             }
             if !is_asked_for && view.head.lineage == lineage.0 && view.head.txid >= txid.0 {
@@ -84,7 +84,8 @@ impl Shared {
             match time::timeout_at(deadline, select(pin!(self.replica.changed(seen)), pin!(fenced_off))).await {
                 Ok(Either::Left((counter, _))) => seen = counter,
                 Ok(Either::Right(_)) => {}
-                Err(time::Elapsed) => return Ok(Outcome::Receipt(receipt)),
+                // An upload may have failed meanwhile, and the answer should say why.
+                Err(time::Elapsed) => is_over = true,
             }
         }
     }
