@@ -6,12 +6,14 @@
 
 /// The length of a uuid in bytes.
 pub const LENGTH: usize = 16;
+/// The uuid of a cluster.
+pub type Uuid = [u8; LENGTH];
 const RANDOM: std::ops::Range<usize> = 8..14;
 /// How many recoveries may have happened since destinations noted a uuid.
 const UNNOTED: u16 = 255;
 
 /// The uuid of a new cluster that the node `founder` begins.
-pub fn begun_by(founder: u64, random: [u8; 6]) -> [u8; LENGTH] {
+pub fn begun_by(founder: u64, random: [u8; 6]) -> Uuid {
     let mut uuid = [0; LENGTH];
     uuid[..8].copy_from_slice(&founder.to_le_bytes());
     uuid[RANDOM].copy_from_slice(&random);
@@ -19,17 +21,17 @@ pub fn begun_by(founder: u64, random: [u8; 6]) -> [u8; LENGTH] {
 }
 
 /// The uuid under which the node `founder` alone continues a cluster. `None` after 65535 recoveries.
-pub fn recovered_by(founder: u64, cluster: [u8; LENGTH]) -> Option<[u8; LENGTH]> {
+pub fn recovered_by(founder: u64, cluster: Uuid) -> Option<Uuid> {
     later(founder, cluster, 1)
 }
 
 /// The same if no node is left, and `noted` is the newest uuid that the destinations name: the cluster may have been
 /// recovered since. `None` if this has happened 255 times.
-pub fn recovered_from_destinations_by(founder: u64, noted: [u8; LENGTH]) -> Option<[u8; LENGTH]> {
+pub fn recovered_from_destinations_by(founder: u64, noted: Uuid) -> Option<Uuid> {
     later(founder, noted, UNNOTED + 1)
 }
 
-fn later(founder: u64, cluster: [u8; LENGTH], count: u16) -> Option<[u8; LENGTH]> {
+fn later(founder: u64, cluster: Uuid, count: u16) -> Option<Uuid> {
     let mut uuid = cluster;
     uuid[..8].copy_from_slice(&founder.to_le_bytes());
     uuid[RANDOM.end..].copy_from_slice(&recoveries(&cluster)?.checked_add(count)?.to_be_bytes());
@@ -51,7 +53,7 @@ pub fn is_recovered(cluster: &[u8]) -> bool {
 
 /// How often it was recovered; `None` if this is not a uuid.
 fn recoveries(cluster: &[u8]) -> Option<u16> {
-    let cluster: &[u8; LENGTH] = cluster.try_into().ok()?;
+    let cluster: &Uuid = cluster.try_into().ok()?;
     Some(u16::from_be_bytes([cluster[14], cluster[15]]))
 }
 

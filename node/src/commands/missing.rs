@@ -178,7 +178,7 @@ mod tests {
         let machines = [free_port(), free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
         let text = format!("databases: [ {{ path: app.db, name: app }} ]\nmachines: [ {} ]\n", machines.join(", "));
         let mut config = RunConfig::parse(&directory.path().join("seawall.yml"), &text, &|_| None).unwrap();
-        config.machines.as_ref().unwrap().join(&mut config.node, Some(&machines[0])).await.unwrap();
+        config.machines.as_ref().unwrap().join(&mut config.node, Some(&machines[0]), true).await.unwrap();
         let parts = NodeParts::new(&config.node, SledKv::opener()).unwrap();
         let node = Node::start(config.node.clone(), parts).await.unwrap();
         let restored = time::timeout(CATCH_UP_TIMEOUT / 2, restore_missing(&config, &node, None, &[])).await;

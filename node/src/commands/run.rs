@@ -98,7 +98,7 @@ impl RunArgs {
         let identities = read_identities(self.identity.as_deref()).await?;
         let mut config = written.clone();
         if let Some(machines) = &config.machines {
-            join(machines, &mut config.node, self.machine.as_deref(), &file).await?;
+            join(machines, &mut config.node, self.machine.as_deref(), &file, true).await?;
         }
         if config.node.witness && !self.command.is_empty() {
             let problem = "this machine is a witness, which keeps no databases: run the application on another machine";
@@ -148,14 +148,15 @@ impl RunArgs {
 }
 
 /// Makes `node` the one of this machine. `machines` is the list in `file`, and `named` says which of them this is, if
-/// that is not clear from its addresses.
+/// that is not clear from its addresses. With `remember`, later starts need not say so.
 pub(super) async fn join(
     machines: &Machines,
     node: &mut NodeConfig,
     named: Option<&str>,
     file: &Path,
+    remember: bool,
 ) -> Result<(), CommandError> {
-    machines.join(node, named).await.map_err(|error| {
+    machines.join(node, named, remember).await.map_err(|error| {
         let message = format!("{}: {error}", file.display());
         match error {
             JoinError::Unknown(_) => CommandError::usage(message),

@@ -147,14 +147,20 @@ impl Machines {
         ClientConfig { cluster: Vec::new(), insecure: security.is_none(), security }
     }
 
-    /// Finds this machine on the list, or uses `named`, and makes `node` its node.
+    /// Finds this machine on the list, or uses `named`, and makes `node` its node. With `remember`, the data directory
+    /// notes which one it is.
     ///
     /// # Errors
     /// [`JoinError`].
-    pub async fn join(&self, node: &mut NodeConfig, named: Option<&str>) -> Result<(), JoinError> {
+    pub async fn join(&self, node: &mut NodeConfig, named: Option<&str>, remember: bool) -> Result<(), JoinError> {
         let created = disk::create_directories(&node.data_dir).await;
         created.map_err(|error| JoinError::Unwritable(error.to_string()))?;
         let (own, is_witness) = self.find_own(&node.data_dir, named).await?;
+        if remember {
+            let note = format!("{own}{}", if is_witness { WITNESS } else { "" });
+            let noted = disk::replace_file(&node.data_dir.join(OWN_FILE), note.into()).await;
+            noted.map_err(|error| JoinError::Unwritable(error.to_string()))?;
+        }
         let host = own.host().unwrap_or_default();
         let is_number = host.parse::<std::net::IpAddr>().is_ok();
         // A host's own name often resolves to a loopback address on the host itself.
@@ -193,9 +199,6 @@ impl Machines {
         // One that is not on the list any more stays what it was until it is removed.
         let is_listed = self.addresses.contains(&own);
         let is_witness = if is_listed { self.witness.as_ref() == Some(&own) } else { was_witness };
-        let note = format!("{own}{}", if is_witness { WITNESS } else { "" });
-        let noted = disk::replace_file(&file, note.into()).await;
-        noted.map_err(|error| JoinError::Unwritable(error.to_string()))?;
         Ok((own, is_witness))
     }
 

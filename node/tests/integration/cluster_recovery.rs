@@ -9,17 +9,17 @@ use std::time::Duration;
 use crate::support::application::{self, Contents};
 use crate::support::{Cluster, seawall, stdout, wait_for};
 
-const SEED: u64 = 23;
+pub const SEED: u64 = 23;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-fn recover(cluster: &Cluster, index: usize, arguments: &[&str]) -> Output {
+pub fn recover(cluster: &Cluster, index: usize, arguments: &[&str]) -> Output {
     let config = cluster.path(&format!("node{}.yml", index + 1));
     let mut all = vec!["cluster", "recover", "--config", config.to_str().unwrap()];
     all.extend(arguments);
     seawall(all)
 }
 
-fn refused(output: &Output, words: &str) {
+pub fn refused(output: &Output, words: &str) {
     let message = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && message.contains(words), "{output:?}");
 }
@@ -38,7 +38,7 @@ fn interrupted(cluster: &Cluster, index: usize, after: Duration) -> bool {
 }
 
 /// Checks that every source restores exactly what the application has.
-fn compare(cluster: &Cluster, database: &Path) {
+pub fn compare(cluster: &Cluster, database: &Path) {
     let commits = application::read_commits(database);
     cluster.sync_until_done("app", "all", TIMEOUT);
     for source in cluster.sources("app") {
@@ -49,7 +49,7 @@ fn compare(cluster: &Cluster, database: &Path) {
     }
 }
 
-fn says(cluster: &Cluster, name: &str, words: &str) {
+pub fn says(cluster: &Cluster, name: &str, words: &str) {
     wait_for(&format!("{name} says `{words}`"), TIMEOUT, || cluster.log_of(name).contains(words));
 }
 
@@ -108,7 +108,7 @@ fn a_cluster_goes_on_from_the_one_node_that_is_left() {
 
 /// A cluster whose first node was killed after `seen` commits, and lacks the `missed` ones that destinations have. Also
 /// returns the database and its last txid.
-fn first_node_behind(seen: i64, missed: i64) -> (Cluster, PathBuf, u64) {
+pub fn first_node_behind(seen: i64, missed: i64) -> (Cluster, PathBuf, u64) {
     let (mut cluster, database) = Cluster::shipping("");
     application::write(&database, SEED, Some(seen));
     cluster.sync_until_done("app", "all", TIMEOUT);
@@ -343,86 +343,6 @@ fn the_destinations_tell_a_new_cluster_that_a_database_had_moved() {
     assert_eq!(application::read_commits(&old), 10);
     cluster.start_agent();
     compare(&cluster, &old);
-}
-
-/// Recovers the cluster from its first node, which has missed that the database moved. Returns the old file and the
-/// current one; no agent runs.
-fn recovered_from_before_a_move() -> (Cluster, PathBuf, PathBuf) {
-    let (mut cluster, old, _) = first_node_behind(5, 0);
-    cluster.take_agent().kill();
-    let moved = cluster.path("moved.db");
-    let source = format!("file://{}/app", cluster.path("one").display());
-    fs::rename(cluster.restore(&source, &[]).unwrap(), &moved).unwrap();
-    application::write(&moved, SEED, Some(5));
-    cluster.move_database(moved.clone());
-    cluster.start_agent();
-    cluster.sync_until_done("app", "all", TIMEOUT);
-    cluster.take_agent().terminate(TIMEOUT);
-    cluster.kill_node(1);
-    cluster.kill_node(2);
-    stdout(&recover(&cluster, 0, &["--yes"]));
-    cluster.start_node_again(0);
-    (cluster, old, moved)
-}
-
-#[test]
-fn the_destinations_tell_a_node_that_was_behind_that_a_database_had_moved() {
-    let (mut cluster, old, moved) = recovered_from_before_a_move();
-    let away = |name: &str| cluster.path(&format!("{name}-away"));
-    let places = ["one", "two"].map(|name| (cluster.path(name), away(name)));
-    places.iter().for_each(|(place, away)| fs::rename(place, away).unwrap());
-    cluster.move_database(old.clone());
-    cluster.start_agent();
-    says(&cluster, "agent", "this file may be out of date");
-    cluster.take_agent().kill();
-    places.iter().for_each(|(place, away)| fs::rename(away, place).unwrap());
-
-    let without_note = cluster.path("plain.db");
-    application::write(&old, SEED, Some(0));
-    fs::write(&without_note, fs::read(&old).unwrap()).unwrap();
-    for copy in [old, without_note] {
-        let refusal = crate::copies::assert_refused(&mut cluster, &copy);
-        assert!(refusal.contains(&format!("{}, ", moved.display())), "{refusal}");
-    }
-    application::write(&moved, SEED, Some(5));
-    cluster.move_database(moved.clone());
-    cluster.start_agent();
-    compare(&cluster, &moved);
-}
-
-#[test]
-fn a_node_that_was_behind_follows_any_file_with_the_newest_state_of_the_destinations() {
-    let (mut cluster, ..) = recovered_from_before_a_move();
-    let restored = cluster.restore(&format!("file://{}/app", cluster.path("one").display()), &[]).unwrap();
-    let without_note = cluster.path("plain.db");
-    fs::write(&without_note, fs::read(restored).unwrap()).unwrap();
-    cluster.move_database(without_note.clone());
-    cluster.start_agent();
-    compare(&cluster, &without_note);
-}
-
-#[test]
-fn destinations_refuse_the_nodes_that_were_given_up() {
-    let (mut cluster, database, _) = first_node_behind(5, 5);
-    cluster.take_agent().kill();
-    cluster.kill_node(1);
-    cluster.kill_node(2);
-    fs::rename(cluster.path("one"), cluster.path("away")).unwrap();
-    refused(&recover(&cluster, 0, &["--yes"]), "mount it again");
-    fs::rename(cluster.path("away"), cluster.path("one")).unwrap();
-    stdout(&recover(&cluster, 0, &["--yes"]));
-
-    // They return before the recovered node has started, so nobody can tell them.
-    cluster.start_node_again(1);
-    cluster.start_node_again(2);
-    application::write(&database, SEED, Some(5));
-    cluster.start_agent();
-    cluster.sync_until_done("app", "quorum", TIMEOUT);
-    wait_for("the refusal", TIMEOUT, || {
-        cluster.sync("app", "all", "1s").unwrap_err().contains("the cluster was recovered without these nodes")
-    });
-    let restored = cluster.restore(&format!("file://{}/app", cluster.path("one").display()), &[]).unwrap();
-    assert_eq!(application::read_commits(&restored), 10);
 }
 
 #[test]

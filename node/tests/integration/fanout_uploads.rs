@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use prost::Message;
 use seawall_node::destination::{Destination, FileDestination, NamedDestination};
-use seawall_node::fanout::{Fanout, FanoutOptions, UploadState};
+use seawall_node::fanout::{CommittedLog, Fanout, FanoutOptions, UploadState};
+use seawall_proto::object_name::recovery_mark_name;
 use seawall_proto::position::{Lineage, Txid};
 use seawall_proto::v1;
 
@@ -53,6 +54,22 @@ async fn everything_committed_arrives_everywhere() {
         arrives(&log, store, "tenants/acme", destination, heads.1).await;
     }
     until("the end of pins", || log.pinned(&name("app")).is_empty()).await;
+}
+
+#[tokio::test]
+async fn a_recovery_mark_stops_uploads_even_if_it_cannot_be_read() {
+    let (log, store) = (TestLog::leader(), TestDestination::new());
+    let mark = recovery_mark_name(&log.cluster_uuid());
+    store.put(&mark, Bytes::new());
+    store.behave(Behaviour::Unreadable);
+    let fanout = start(options(), &log, vec![store.named("a", SHORT)]);
+    let head = log.commit(&name("app"), 1, 5);
+    let is_refused = |error: &String| error.contains("has given up these nodes");
+    until("the refusal", || fanout.handle().status().iter().any(|it| it.last_error.as_ref().is_some_and(is_refused)))
+        .await;
+    assert!(!store.has("app/"));
+    store.remove(&mark);
+    until("the watermark", || log.watermark(&name("app"), "a") == head).await;
 }
 
 #[tokio::test]

@@ -15,6 +15,7 @@ mod cli_commands;
 mod cluster_hydration;
 mod cluster_operations;
 mod cluster_recovery;
+mod cluster_recovery_returns;
 mod config_files;
 mod config_schema;
 mod consensus_cluster;

@@ -9,9 +9,9 @@ use parking_lot::{Mutex, MutexGuard};
 use seawall_destination::VerificationOptions;
 use seawall_host::net::Address;
 use seawall_host::{process, task, time};
+use seawall_proto::object_name::recovery_mark_name;
 use seawall_replica::consensus::{ConfiguredNode, ConsensusOptions, StartError, Survivor, Taken};
 use seawall_server::config::{AlertsConfig, MemberConfig, NodeConfig};
-use seawall_server::fanout::store_recovery_mark;
 use seawall_server::node::{Node, NodeParts};
 use seawall_server::security::NodeSecurity;
 use tokio::sync::{Notify, oneshot};
@@ -325,17 +325,18 @@ impl Cluster {
     pub async fn recover(&self, index: usize, taken: Vec<Taken>) -> anyhow::Result<()> {
         let (world, it, id) = (world::current(), &self.nodes[index], index as u64 + 1);
         let listed = vec![ConfiguredNode { id, address: it.address.to_string() }];
-        let log = self.configuration.sizes.log.clone();
+        let log = self.configuration.sizes.log;
         let options = ConsensusOptions { log, ..ConsensusOptions::new(NAME.to_owned(), id, DATA_DIR.into(), listed) };
         let (done, outcome) = oneshot::channel();
         world.start(it.machine);
         let destinations: Vec<_> = self.buckets.iter().map(Bucket::destination).collect();
         let recovery = async move {
             let survivor = Survivor::open(options).await?;
+            let (old, new) = (survivor.cluster_uuid(), survivor.uuid_after(survivor.cluster_uuid())?);
             for destination in destinations {
-                store_recovery_mark(&*destination, &survivor.cluster_uuid()).await?;
+                destination.create(&recovery_mark_name(&old), vec![new.to_vec().into()]).await?;
             }
-            anyhow::Ok(survivor.recover(&taken).await?)
+            anyhow::Ok(survivor.recover(new, &taken).await?)
         };
         world.spawn_on(it.machine, async move { drop(done.send(recovery.await)) });
         let outcome = outcome.await;

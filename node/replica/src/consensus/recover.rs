@@ -15,6 +15,7 @@ use openraft::entry::RaftEntry;
 use prost::Message;
 use seawall_host::disk::{self, LockGuard};
 use seawall_host::time::{self, UnixMillis};
+use seawall_proto::cluster_uuid::Uuid;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::Txid;
 use seawall_proto::{cluster_uuid, v1};
@@ -163,8 +164,16 @@ impl Survivor {
     }
 
     /// The uuid of its cluster, before the recovery.
-    pub fn cluster_uuid(&self) -> [u8; cluster_uuid::LENGTH] {
+    pub fn cluster_uuid(&self) -> Uuid {
         self.identity.cluster().unwrap_or_default()
+    }
+
+    /// The uuid under which this node alone continues `cluster`: its own, or one that was recovered from that.
+    ///
+    /// # Errors
+    /// [`RecoverError::TooOften`].
+    pub fn uuid_after(&self, cluster: Uuid) -> Result<Uuid, RecoverError> {
+        cluster_uuid::recovered_by(self.raft_id(), cluster).ok_or(RecoverError::TooOften)
     }
 
     /// Whether the cluster has uploaded anything to the destination with this name.
@@ -231,17 +240,16 @@ impl Survivor {
         Ok(Answer::Member(last.map(|id| wire::read_log_id(&id).into())))
     }
 
-    /// Makes this node the only member of the cluster, and continues each database after the transactions that
-    /// destinations already have, given by `taken`. Durable when this returns.
+    /// Makes this node the only member of the `cluster` with [that uuid](Self::uuid_after), and continues each database
+    /// after the transactions that destinations already have, given by `taken`. Durable when this returns.
     ///
     /// # Errors
     /// [`RecoverError`]. Nothing is changed then, except perhaps after an I/O error.
-    pub fn recover(self, taken: &[Taken]) -> BoxFuture<'_, Result<(), RecoverError>> {
-        Box::pin(self.carry_out(taken))
+    pub fn recover(self, cluster: Uuid, taken: &[Taken]) -> BoxFuture<'_, Result<(), RecoverError>> {
+        Box::pin(self.carry_out(cluster, taken))
     }
 
-    async fn carry_out(mut self, taken: &[Taken]) -> Result<(), RecoverError> {
-        let cluster = cluster_uuid::recovered_by(self.raft_id(), self.cluster_uuid()).ok_or(RecoverError::TooOften)?;
+    async fn carry_out(mut self, cluster: Uuid, taken: &[Taken]) -> Result<(), RecoverError> {
         let vote = self.log.state().vote.and_then(|vote| v1::Vote::decode(vote).ok()).unwrap_or_default();
         // As if this node had been elected once more: no other entry ever had these ids.
         let term = vote.term.max(self.last.term) + 1;

@@ -56,7 +56,6 @@ pub use options::FanoutOptions;
 pub(crate) use origin::{origin_among, store_origin, with_true_parent};
 pub(crate) use place::place_of;
 pub(crate) use recovery_mark::check_recovery_mark;
-pub use recovery_mark::store_recovery_mark;
 pub use registry::FanoutHandle;
 pub use retention::{expired, wanted};
 pub use status::{UploadState, UploadStatus};

@@ -176,7 +176,7 @@ pub(crate) async fn with_true_parent(
     let file =
         view.origin.provenance.clone().filter(|file| is_of_parent(file) && !mutant("late-destination-not-asked"));
     let Some(mut file) = file else { return Ok(origin) };
-    // No state has the last of these checksums, so the note decides.
+    // If its content is not known, a checksum that no state has leaves the decision to its note.
     let first = begins_with(log, database, Lineage(view.head.lineage));
     file.checksum = file.checksum.or(first.map(|first| first.0)).or(Some(u64::MAX));
     let Some(shared) = last_shared_state(named, database, &file).await? else { return Ok(origin) };

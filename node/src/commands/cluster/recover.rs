@@ -1,6 +1,7 @@
 //! `seawall cluster recover`.
 
 mod backups;
+mod lockout;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
@@ -21,12 +22,12 @@ use seawall_replica::consensus::{
     ConfiguredNode, ConsensusOptions, RecoverError, Survivor, Taken, nodes_with_data, refound,
 };
 use seawall_replica::membership::{Answer, Member, objection};
-use seawall_server::fanout::store_recovery_mark;
 use seawall_server::restore::{find_databases, show_time};
 use seawall_server::security::open_node;
 use serde::Serialize;
 
 use self::backups::Backups;
+use self::lockout::Lockout;
 use crate::commands::cluster_call::table;
 use crate::commands::destination_args::read_identities;
 use crate::commands::error::CommandError;
@@ -43,7 +44,7 @@ const LIST_TIMEOUT: Duration = Duration::from_mins(30);
 /// Run this on the machine of a node that survived; if there is none, on a new machine, with --from-destinations. It
 /// shows what this node and the destinations have, and asks before it changes anything. Afterwards the node is the only
 /// member of the cluster, which keeps its name: start it, and add other nodes. Former members are refused. If the
-/// command is interrupted, it has changed everything or nothing: run it again.
+/// command is interrupted, run it again.
 #[derive(Args)]
 pub(super) struct RecoverArgs {
     /// The node's configuration file, a node.yml or a seawall.yml.
@@ -127,7 +128,7 @@ impl RecoverArgs {
 
     async fn recover(&self, mut config: NodeConfig, machines: Option<Machines>) -> Result<(), CommandError> {
         if let Some(machines) = &machines {
-            join(machines, &mut config, self.machine.as_deref(), &self.config).await?;
+            join(machines, &mut config, self.machine.as_deref(), &self.config, !self.dry_run).await?;
         }
         let options = consensus_options(&config).await?;
         let survivor = match Survivor::open(options.clone()).await {
@@ -171,6 +172,15 @@ impl RecoverArgs {
         if !self.json {
             show(&config, &survivor, &answers, &databases)?;
         }
+        // A mark would create an unused directory, perhaps as root.
+        let in_use = destinations.iter().filter(|named| elsewhere.keys().any(|(_, name)| *name == named.name));
+        let lockout = Lockout::find(in_use.collect(), survivor.cluster_uuid()).await?;
+        if lockout.has_earlier() {
+            eprintln!(
+                "seawall: the destinations show an earlier recovery of this cluster. If that was finished, this one \
+                 replaces it: its nodes must be shut down for good too"
+            );
+        }
         if self.dry_run {
             return self.planned(&config, databases);
         }
@@ -180,11 +190,10 @@ impl RecoverArgs {
             let others = if silent.is_empty() { &others } else { &silent };
             confirm(name, &others.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")).await?;
         }
-        lock_out(&survivor, &destinations, &elsewhere).await?;
         let taken = elsewhere.into_iter().filter_map(|((database, destination), (lineage, last))| {
             (lineage.0 == heads.get(&database)?.lineage).then_some(Taken { database, destination, last })
         });
-        survivor.recover(&taken.collect::<Vec<_>>()).await.map_err(|error| CommandError::failure(error.to_string()))?;
+        lockout.recover(survivor, &taken.collect::<Vec<_>>()).await?;
         self.done(&config, databases)
     }
 
@@ -272,25 +281,6 @@ async fn newest_at(destinations: &[NamedDestination]) -> Result<AtDestinations, 
         }
     }
     Ok(newest)
-}
-
-/// Keeps the lost nodes from writing to the destinations that are in use, should they return.
-async fn lock_out(
-    survivor: &Survivor,
-    destinations: &[NamedDestination],
-    elsewhere: &AtDestinations,
-) -> Result<(), CommandError> {
-    // This would create an unused directory, perhaps as root.
-    for named in destinations.iter().filter(|named| elsewhere.keys().any(|(_, name)| *name == named.name)) {
-        store_recovery_mark(&*named.destination, &survivor.cluster_uuid()).await.map_err(|error| {
-            CommandError::failure(format!(
-                "not recovered: cannot lock the lost nodes out of the destination {}: {error}. Repair it, and run this \
-                 again",
-                named.name
-            ))
-        })?;
-    }
-    Ok(())
 }
 
 /// Where the newest state of each database is, also of those that this node has not heard of.

@@ -114,11 +114,8 @@ impl Shared {
         let view = self.replica.database(database)?;
         let (checksum, ahead) = (claim.checksum?, view.lost_txid()?);
         let other = newer_copy(&self.fanout.destinations().list(), database, Some(checksum), String::new()).await;
-        other
-            .head
-            .as_ref()
-            .is_some_and(|head| head.lineage == view.head.lineage && head.txid >= ahead.0)
-            .then_some(other)
+        let is_lost = |head: &v1::Head| head.lineage == view.head.lineage && head.txid >= ahead.0;
+        other.head.as_ref().is_some_and(is_lost).then_some(other)
     }
 
     /// The key for the note of a file that the cluster follows from now on. If the cluster needs one and has none, it

@@ -24,6 +24,8 @@ pub enum Behaviour {
     Hangs,
     /// Deletions are refused.
     Locked,
+    /// Reads are refused.
+    Unreadable,
 }
 
 struct State {
@@ -128,7 +130,7 @@ impl Destination for TestDestination {
         match behaviour {
             Behaviour::Hangs => future::pending().await,
             Behaviour::Fails => return Err(Self::unavailable("create")),
-            Behaviour::Works | Behaviour::FailsAfterwards | Behaviour::Locked => {}
+            Behaviour::Works | Behaviour::FailsAfterwards | Behaviour::Locked | Behaviour::Unreadable => {}
         }
         let mut state = self.0.lock();
         if state.objects.contains_key(name) {
@@ -161,6 +163,10 @@ impl Destination for TestDestination {
     async fn read(&self, name: &str, offset: u64, length: u64) -> Result<Bytes, DestinationError> {
         let mut state = self.0.lock();
         state.requests += 1;
+        if state.behaviour == Behaviour::Unreadable {
+            let (destination, action) = ("test://".to_owned(), format!("read {name}"));
+            return Err(DestinationError::Refused { destination, action, cause: "access denied".to_owned() });
+        }
         let found = state.objects.get(name).cloned();
         let missing = || DestinationError::NotFound { destination: "test://".to_owned(), name: name.to_owned() };
         let object = found.ok_or_else(missing)?;
