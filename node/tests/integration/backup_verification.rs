@@ -66,9 +66,10 @@ fn damage(cluster: &Cluster, folder: &str, object: &str) {
     let mut content = fs::read(&path).unwrap();
     let middle = content.len() / 2;
     content[middle] ^= 1;
-    // Writes a new file, because the old one may be hard-linked elsewhere.
-    fs::remove_file(&path).unwrap();
-    fs::write(&path, content).unwrap();
+    // A new file, because the old one may be hard-linked elsewhere. A verification must not see it half written.
+    let damaged = cluster.directory.path().join("damaged");
+    fs::write(&damaged, content).unwrap();
+    fs::rename(damaged, path).unwrap();
 }
 
 fn destination<'a>(status: &'a v1::GetStatusResponse, folder: &str) -> Option<&'a v1::DestinationStatus> {
@@ -80,16 +81,20 @@ fn found(status: &v1::GetStatusResponse, folder: &str) -> v1::VerificationResult
     destination(status, folder).and_then(|it| it.verification.clone()).unwrap_or_default()
 }
 
-/// Ships in several steps, so that each destination gets several objects. Returns the head.
+/// Ships in steps, so that each destination gets the same objects, one for each step.
 async fn ship_in_steps(cluster: &Cluster, history: &History, from: u64, to: u64) {
-    let mut txid = from;
+    let (name, mut txid) = ("app".parse().unwrap(), from);
     while txid < to {
         txid = (txid + 10).min(to);
-        cluster.ship(history, txid).await;
-        let is_there = |status: &v1::GetStatusResponse| {
-            PLACES.iter().all(|folder| destination(status, folder).is_some_and(|it| it.watermark >= txid))
-        };
-        cluster.wait(0, is_there).await;
+        cluster.ship_at_once(history, txid).await;
+        // A new leader that did not know would upload it again, together with the next step.
+        until("every node knows that it is uploaded", || {
+            cluster.nodes.iter().flatten().all(|node| {
+                let Some(view) = node.replica().database(&name) else { return false };
+                PLACES.iter().all(|place| view.destinations.get(*place).is_some_and(|it| it.watermark >= txid))
+            })
+        })
+        .await;
     }
 }
 
@@ -169,18 +174,18 @@ async fn where_nobody_has_it_any_more_a_fresh_snapshot_makes_the_newest_restorab
     let history = History::random(120, 4);
     ship_in_steps(&cluster, &history, 0, 120).await;
     until_gone_from_logs(&cluster, 40).await;
-    // The nodes must not have it in memory either.
+    // The nodes must not have it in memory either, nor repair it before the damage is seen to matter.
     for index in 0..3 {
         cluster.nodes[index].take().unwrap().shutdown(TEST_TIMEOUT).await;
-        cluster.start_node(index).await;
     }
     let log = log_objects(&objects(&cluster, "a"));
     for folder in PLACES {
         damage(&cluster, folder, &log[0]);
         fs::remove_file(path(&cluster, folder, &log[1])).unwrap();
-    }
-    for folder in PLACES {
         assert!(newest_from(&cluster, folder).await.is_err());
+    }
+    for index in 0..3 {
+        cluster.start_node(index).await;
     }
     let is_told = |status: &v1::GetStatusResponse| {
         PLACES.iter().map(|folder| found(status, folder)).all(|it| {
@@ -216,11 +221,12 @@ async fn what_all_destinations_lost_is_replaced_from_the_log_as_long_as_that_has
         found.iter().all(|it| it.healed == 2 && it.txid == 60 && it.text.contains("integrity check of txid 60 failed"))
     };
     cluster.wait(0, is_told).await;
-    drop(cluster.nodes);
-    let directories = (1..=3).map(|node| cluster.directory.path().join(format!("n{node}/verify")));
-    let left = || directories.clone().flat_map(fs::read_dir).flatten().count();
-    // A verification in progress may still be cleaning up.
-    until("nothing is left of what was rebuilt", || left() == 0).await;
+    // Only leaders have the directory, and a check may be under way.
+    let is_clean = |node| {
+        let left = fs::read_dir(cluster.directory.path().join(format!("n{node}/verify")));
+        left.is_ok_and(|left| left.count() == 0)
+    };
+    until("nothing is left of what was rebuilt", || (1..=3).any(is_clean)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -245,7 +251,8 @@ async fn what_another_cluster_left_is_said_and_neither_judged_nor_touched() {
     let left = path(&cluster, "a", "@5/0/0000000000000001-0000000000000002-00000000000000ff.seg");
     fs::create_dir_all(left.parent().unwrap()).unwrap();
     fs::write(&left, "no segment").unwrap();
-    // The first verification from now on may have listed the objects before.
+    // A verification that is under way may have listed the objects before.
+    cluster.wait(0, |status| found(status, "a").problems > 0).await;
     for _ in 0..2 {
         let before = found(&cluster.wait(0, |_| true).await, "a").time_ms;
         let status = cluster.wait(0, |status| found(status, "a").time_ms > before).await;
@@ -263,14 +270,6 @@ async fn commits_that_only_a_destination_still_has_are_a_problem_although_nobody
     let root = cluster.directory.path().to_owned();
     for last in [20, 40] {
         ship_in_steps(&cluster, &history, last - 20, last).await;
-        let name = "app".parse().unwrap();
-        until("every node knows that it is uploaded", || {
-            cluster.nodes.iter().flatten().all(|node| {
-                let view = node.replica().database(&name).unwrap();
-                PLACES.iter().all(|place| view.destinations.get(*place).is_some_and(|it| it.watermark >= last))
-            })
-        })
-        .await;
         for index in 0..3 {
             cluster.nodes[index].take().unwrap().shutdown(TEST_TIMEOUT).await;
         }

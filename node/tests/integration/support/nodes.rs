@@ -95,11 +95,16 @@ impl Cluster {
     /// Ships `history` from the cluster's head up to `last`. On a busy machine, the leader may change, so it retries as
     /// often as necessary.
     pub async fn ship(&self, history: &History, last: u64) {
-        while !self.ship_to_leader(history, last).await {}
+        while !self.ship_to_leader(history, last, 1).await {}
     }
 
-    /// Returns false if the leader has changed.
-    async fn ship_to_leader(&self, history: &History, last: u64) -> bool {
+    /// The same in one segment, which no upload can cut in two.
+    pub async fn ship_at_once(&self, history: &History, last: u64) {
+        while !self.ship_to_leader(history, last, usize::MAX).await {}
+    }
+
+    /// Ships segments of up to `step` transactions. Returns false if the leader has changed.
+    async fn ship_to_leader(&self, history: &History, last: u64, step: usize) -> bool {
         let deadline = Instant::now() + TEST_TIMEOUT;
         let (granted, mut client) = loop {
             let leader = self.wait(0, |status| status.leader != 0).await.leader;
@@ -123,6 +128,9 @@ impl Cluster {
             }
         };
         let head = granted.head.unwrap();
+        if head.txid >= last {
+            return true;
+        }
         let history = &History { lineage: head.lineage, states: history.states.clone() };
         let open = v1::AppendOpen {
             database: "app".to_owned(),
@@ -132,12 +140,13 @@ impl Cluster {
             database_bytes: 0,
         };
         let mut messages = vec![v1::append_request::Message::Open(open)];
-        for txid in head.txid + 1..=last {
+        for first in (head.txid + 1..=last).step_by(step) {
+            let txid = last.min(first.saturating_add(step as u64 - 1));
             let state = &history.states[txid as usize];
             messages.push(v1::append_request::Message::Part(v1::SegmentPart {
-                first: txid,
+                first,
                 last: txid,
-                checksum_before: history.states[txid as usize - 1].checksum().0,
+                checksum_before: history.states[first as usize - 1].checksum().0,
                 checksum_after: state.checksum().0,
                 page_count: state.page_count,
                 commit_time_ms: state.time,
@@ -146,7 +155,7 @@ impl Cluster {
                 part: 0,
                 is_last: true,
                 resync: false,
-                payload: history.log(txid, txid).1,
+                payload: history.log(first, txid).1,
             }));
         }
         let messages = messages.into_iter().map(|message| v1::AppendRequest { message: Some(message) });
