@@ -33,8 +33,8 @@ pub(super) async fn check(
     {
         return Some(problem);
     }
-    // One at a time for each destination, so no other restore has this name.
-    let output = context.scratch.join(format!("{}.db", paced.named.name));
+    let name = file_name(number);
+    let output = context.scratch.join(&name);
     if let Err(error) = disk::create_directories(&context.scratch).await {
         return Some(format!("no integrity check: {error}"));
     }
@@ -52,10 +52,16 @@ pub(super) async fn check(
         ..RestoreOptions::new(output)
     };
     let restored = restore(&source, &options, &Silent).await;
-    if let Err(error) = clear(&context.scratch, &paced.named.name).await {
+    if let Err(error) = clear(&context.scratch, &name).await {
         tracing::warn!(%error, "cannot delete the database that an integrity check restored");
     }
     restored.err().map(|error| format!("the integrity check of txid {txid} failed: {error}"))
+}
+
+/// The file that the destination with this number restores to, one database at a time. The name is part of no other
+/// destination's, so that [`clear`] can tell their files apart.
+fn file_name(number: usize) -> String {
+    format!("destination-{number}.db")
 }
 
 /// Why there is not enough free space to restore a database of this size, if there is not.
@@ -91,5 +97,17 @@ mod tests {
         assert_eq!(lacks_space(100, 150, 50), None);
         assert!(lacks_space(101, 150, 50).unwrap().contains("101 bytes, but the leader has only 100"));
         assert!(lacks_space(1, 10, 50).is_some());
+    }
+
+    #[tokio::test]
+    async fn a_check_leaves_the_files_of_other_destinations_alone() {
+        seawall_host::real::install();
+        let scratch = tempfile::tempdir().unwrap();
+        for name in [file_name(1), file_name(1) + "-wal", file_name(11)] {
+            disk::replace_file(&scratch.path().join(name), bytes::Bytes::new()).await.unwrap();
+        }
+        clear(scratch.path(), &file_name(1)).await.unwrap();
+        let left = disk::list(scratch.path()).await.unwrap().into_iter().map(|entry| entry.name);
+        assert_eq!(left.collect::<Vec<_>>(), [file_name(11)]);
     }
 }
