@@ -67,8 +67,8 @@ fn below(name: &str) -> &str {
     name.find("/@").map_or("", |slash| &name[slash + 1..])
 }
 
-/// Whether an object is a fence or a recovery mark. These are never encrypted: clusters without an identity must be able
-/// to read each other's.
+/// Whether an object is a fence or a recovery mark. These are never encrypted: clusters without an identity must be
+/// able to read each other's.
 pub(super) fn is_public(name: &str) -> bool {
     number_of_fence(below(name)).is_some() || name.starts_with(RECOVERY_MARKS) && !name.contains('/')
 }

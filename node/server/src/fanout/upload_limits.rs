@@ -59,8 +59,8 @@ impl UploadLimits {
         }
     }
 
-    /// Checks that the cluster with this uuid was not recovered without these nodes, unless that was done lately. They may
-    /// have led all along, behind a partition.
+    /// Checks that the cluster with this uuid was not recovered without these nodes, unless that was done lately. They
+    /// may have led all along, behind a partition.
     ///
     /// # Errors
     /// As [`check_recovery_mark`].

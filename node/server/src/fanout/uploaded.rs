@@ -70,8 +70,8 @@ impl Uploaded {
         }
     }
 
-    /// The last state that `file` is known to share with these, if they are ahead of it. Its txid is 0 if none is known,
-    /// and so is its checksum.
+    /// The last state that `file` is known to share with these, if they are ahead of it. Its txid is 0 if none is
+    /// known, and so is its checksum.
     pub(super) fn shared_with(&self, file: &Provenance) -> Option<State> {
         let noted = file.last_state.as_ref().map(|noted| (Txid(noted.txid), Checksum(noted.checksum)));
         let (txid, checksum) = self.state_of(file).or(noted.filter(|(txid, _)| *txid < self.last)).unwrap_or_default();

@@ -55,8 +55,8 @@ fn find(replica: &Replica, database: &DatabaseName, lineage: Lineage, checksum: 
 }
 
 impl Shared {
-    /// The refusal, if this cluster lacks the newest state of the database, and the lost nodes followed another copy than
-    /// the claimed one. Being the first to ask must not make an old copy the newest state.
+    /// The refusal, if this cluster lacks the newest state of the database, and the lost nodes followed another copy
+    /// than the claimed one. Being the first to ask must not make an old copy the newest state.
     ///
     /// # Errors
     /// The file may lack commits that a destination is known to have, and that does not answer.
