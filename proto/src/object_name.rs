@@ -7,6 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::checksum::Checksum;
+use crate::cluster_uuid::Uuid;
 use crate::position::{Lineage, Txid};
 use crate::segment::{SegmentHeader, SegmentKind, SegmentSummary};
 
@@ -191,9 +192,16 @@ pub fn number_of_fence(name: &str) -> Option<u64> {
 /// How the names of recovery marks begin. They are at the root of a destination.
 pub const RECOVERY_MARKS: &str = ".seawall-recovery-";
 
-/// The name of the object which says that the cluster with this uuid was recovered, and has another one now.
+/// The name of the empty object which says that a recovery has given up the nodes with this uuid. It leaves out which
+/// node began or recovered the cluster, so that the name of the next one follows from it.
 pub fn recovery_mark_name(cluster: &[u8]) -> String {
-    cluster.iter().fold(RECOVERY_MARKS.to_owned(), |name, byte| name + &format!("{byte:02x}"))
+    format!("{RECOVERY_MARKS}{:016x}", cluster.last_chunk().copied().map_or(0, u64::from_be_bytes))
+}
+
+/// A uuid that the recovery mark with this name applies to.
+pub fn cluster_of_recovery_mark(name: &str) -> Option<Uuid> {
+    let cluster = u128::from_str_radix(name.strip_prefix(RECOVERY_MARKS)?, 16).ok()?.to_be_bytes();
+    (recovery_mark_name(&cluster) == name).then_some(cluster)
 }
 
 /// The lineage of an origin, by its name.

@@ -76,6 +76,8 @@ fn destinations_refuse_the_nodes_that_were_given_up() {
     fs::rename(cluster.path("one"), cluster.path("away")).unwrap();
     refused(&recover(&cluster, 0, &["--yes"]), "mount it again");
     fs::rename(cluster.path("away"), cluster.path("one")).unwrap();
+    // The other one is lost, and begins empty.
+    fs::remove_dir_all(cluster.path("two").join("app")).unwrap();
     stdout(&recover(&cluster, 0, &["--yes"]));
 
     // They return before the recovered node has started, so nobody can tell them.
@@ -87,6 +89,12 @@ fn destinations_refuse_the_nodes_that_were_given_up() {
     wait_for("the refusal", TIMEOUT, || {
         cluster.sync("app", "all", "1s").unwrap_err().contains("has given up these nodes")
     });
+    wait_for("the refusal at the empty destination", TIMEOUT, || {
+        let empty = cluster.path("two").display().to_string();
+        let logs = cluster.log_of("node2") + &cluster.log_of("node3");
+        logs.lines().any(|line| line.contains(&empty) && line.contains("has given up these nodes"))
+    });
+    assert!(!cluster.path("two").join("app").exists());
     let restored = cluster.restore(&format!("file://{}/app", cluster.path("one").display()), &[]).unwrap();
     assert_eq!(application::read_commits(&restored), 10);
 }

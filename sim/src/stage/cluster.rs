@@ -334,7 +334,7 @@ impl Cluster {
             let survivor = Survivor::open(options).await?;
             let (old, new) = (survivor.cluster_uuid(), survivor.uuid_after(survivor.cluster_uuid())?);
             for destination in destinations {
-                destination.create(&recovery_mark_name(&old), vec![new.to_vec().into()]).await?;
+                destination.create(&recovery_mark_name(&old), Vec::new()).await?;
             }
             anyhow::Ok(survivor.recover(new, &taken).await?)
         };

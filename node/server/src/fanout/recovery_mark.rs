@@ -1,8 +1,7 @@
 //! Tells the nodes that a recovery has given up that they must leave a destination alone.
 //!
 //! They have the same lineages as the recovered cluster, and would use the same txids for other states. They stop once
-//! they reach that cluster, but perhaps they only reach its destinations. The mark is named after their uuid, and
-//! contains the one that continues it.
+//! they reach that cluster, but perhaps they only reach its destinations. The mark is named after their uuid.
 
 use seawall_destination::{Destination, DestinationError};
 use seawall_host::probe::mutant;

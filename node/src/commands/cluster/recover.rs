@@ -38,6 +38,9 @@ use crate::config::{ClusterConfig, Machines, NodeConfig, load_cluster, process_e
 
 /// How long a destination may take to list all of its objects.
 const LIST_TIMEOUT: Duration = Duration::from_mins(30);
+/// What to do about a destination that stands in the way.
+const REPAIR_OR_REMOVE: &str =
+    "Repair it, or remove it from the configuration and use another prefix when you add it again";
 
 /// Recover the cluster after losing a majority of the nodes for good: from one stopped node, or from the destinations.
 ///
@@ -173,7 +176,11 @@ impl RecoverArgs {
             show(&config, &survivor, &answers, &databases)?;
         }
         // A mark would create an unused directory, perhaps as root.
-        let in_use = destinations.iter().filter(|named| elsewhere.keys().any(|(_, name)| *name == named.name));
+        let in_use = destinations.iter().filter(|named| {
+            !named.destination.url().starts_with("file://")
+                || survivor.has_used(&named.name)
+                || elsewhere.keys().any(|(_, name)| *name == named.name)
+        });
         let lockout = Lockout::find(in_use.collect(), survivor.cluster_uuid()).await?;
         if lockout.has_earlier() {
             eprintln!(
@@ -268,8 +275,7 @@ async fn newest_at(destinations: &[NamedDestination]) -> Result<AtDestinations, 
         };
         listed.map(|()| (named.name.clone(), found)).map_err(|cause| {
             CommandError::failure(format!(
-                "cannot list the destination {}, whose history the cluster has to continue: {cause}. Repair it, or \
-                 remove it from the configuration and use another prefix when you add it again",
+                "cannot list the destination {}, whose history the cluster has to continue: {cause}. {REPAIR_OR_REMOVE}",
                 named.name
             ))
         })
