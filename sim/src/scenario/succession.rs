@@ -34,7 +34,7 @@ const SIDE_BY_SIDE: f64 = 0.3;
 /// The share of these in which the second continues the first, which goes on too.
 const OFFSHOOT: f64 = 0.5;
 /// The share of the other runs in which the last cluster loses its majority, and is recovered from one node.
-const RECOVERED: f64 = 0.3;
+const RECOVERED: f64 = 0.6;
 /// How far the clocks of a cluster are from those of the one before it, at most.
 const MAX_SKEW: Duration = Duration::from_secs(7_200);
 /// The share of losses before or during which a database has moved to another host.
