@@ -56,16 +56,17 @@ pub(super) fn find_survivors(origins: &mut Origins, ends: &BTreeMap<Lineage, Txi
 /// `moved` were handed over to another copy.
 ///
 /// A cluster may be lost before its first upload. The next lineage then continues the one before the gap, if that
-/// followed the very same file from beginning to end.
+/// followed the very same file from beginning to end. That is the one that it found there: a lower id may also belong
+/// to a later lineage, whose clocks were behind.
 pub(super) fn bridge_gaps(origins: &mut Origins, uploaded: &BTreeSet<Lineage>, moved: &BTreeSet<Lineage>) {
-    let ancestor_of = |lineage: Lineage, origin: &v1::Origin| {
+    let ancestor_of = |origin: &v1::Origin| {
         let parent = origin.parent.filter(|parent| parent.txid == 0)?;
-        let earlier = uploaded.range(..lineage).next_back().filter(|earlier| earlier.0 < parent.lineage)?;
+        let earlier = uploaded.get(&Lineage(origin.found?.lineage)).filter(|earlier| earlier.0 < parent.lineage)?;
         let began = origins.get(earlier).filter(|_| !moved.contains(earlier))?;
         (origin.copy != 0 && (origin.copy, &origin.agent_label) == (began.copy, &began.agent_label))
             .then_some(earlier.0)
     };
-    let ancestors: Vec<_> = origins.iter().map(|(lineage, origin)| ancestor_of(*lineage, origin)).collect();
+    let ancestors: Vec<_> = origins.values().map(ancestor_of).collect();
     for (origin, ancestor) in origins.values_mut().zip(ancestors) {
         origin.ancestor = ancestor.unwrap_or(0);
     }
@@ -83,8 +84,8 @@ pub(super) struct Ancestry<'a> {
 }
 
 impl Ancestry<'_> {
-    /// The lineages that have objects, each after the one that it continues and after those with lower fences, and otherwise in the
-    /// order in which they began.
+    /// The lineages that have objects, each after the one that it continues and after those with lower fences, and
+    /// otherwise in the order in which they began.
     pub(super) fn in_order(&self) -> Vec<Lineage> {
         let all: BTreeSet<Lineage> = self.objects.iter().map(|object| object.name.lineage).collect();
         let mut left = all.clone();
@@ -246,22 +247,34 @@ mod tests {
 
     #[test]
     fn a_gap_is_bridged_only_by_a_lineage_that_followed_the_same_file_throughout() {
-        let ancestor = |uploaded: &[u64], moved: &[u64], (copy, label): (u64, &str)| {
-            let mut origins = origins(&[(1, 0), (2, 0), (5, 3)]);
-            for (lineage, copy, label) in [(1, 7, "one"), (2, 8, "two"), (5, copy, label)] {
+        let ancestor = |found: Option<u64>, moved: &[u64], (copy, label): (u64, &str)| {
+            let mut origins = origins(&[(1, 0), (2, 0), (4, 0), (5, 3)]);
+            for (lineage, copy, label) in [(1, 7, "one"), (2, 8, "two"), (4, 7, "one"), (5, copy, label)] {
                 let origin = origins.get_mut(&Lineage(lineage)).unwrap();
                 (origin.copy, origin.agent_label) = (copy, label.to_owned());
             }
-            let [uploaded, moved] = [uploaded, moved].map(|all| all.iter().copied().map(Lineage).collect());
-            bridge_gaps(&mut origins, &uploaded, &moved);
+            let found = found.map(|lineage| v1::State { lineage, txid: 9, ..v1::State::default() });
+            origins.entry(Lineage(5)).and_modify(|origin| origin.found = found);
+            let moved = moved.iter().copied().map(Lineage).collect();
+            bridge_gaps(&mut origins, &[1, 2, 4, 5].map(Lineage).into(), &moved);
             origins[&Lineage(5)].ancestor
         };
-        assert_eq!(ancestor(&[1, 5, 6], &[], (7, "one")), 1);
-        assert_eq!(ancestor(&[1, 5], &[1], (7, "one")), 0, "another copy had taken over");
-        assert_eq!(ancestor(&[1, 5], &[], (9, "one")), 0, "another file");
-        assert_eq!(ancestor(&[1, 5], &[], (7, "two")), 0, "a duplicate");
-        assert_eq!(ancestor(&[1, 2, 5], &[], (7, "one")), 0, "somebody else came in between");
-        assert_eq!(ancestor(&[1, 4, 5], &[], (7, "one")), 0, "somebody else came after the gap");
+        assert_eq!(ancestor(Some(1), &[], (7, "one")), 1);
+        assert_eq!(ancestor(Some(1), &[1], (7, "one")), 0, "another copy had taken over");
+        assert_eq!(ancestor(Some(1), &[], (9, "one")), 0, "another file");
+        assert_eq!(ancestor(Some(1), &[], (7, "two")), 0, "a duplicate");
+        assert_eq!(ancestor(Some(2), &[], (7, "one")), 0, "somebody else came in between");
+        assert_eq!(ancestor(Some(4), &[], (7, "one")), 0, "somebody else came after the gap");
+    }
+
+    #[test]
+    fn a_later_lineage_whose_clocks_were_behind_bridges_no_gap() {
+        // The destination has nothing of 2, which came first.
+        let mut origins = origins(&[(3, 2), (1, 3)]);
+        origins.values_mut().for_each(|origin| origin.copy = 7);
+        bridge_gaps(&mut origins, &[1, 3].map(Lineage).into(), &BTreeSet::new());
+        let ancestry = Ancestry { objects: &[object(1, 1, 1), object(3, 1, 1)], origins: &origins, fences: &[] };
+        assert_eq!(ancestry.in_order(), [3, 1].map(Lineage));
     }
 
     #[test]
