@@ -26,7 +26,14 @@ fn recovered_from_before_a_move() -> (Cluster, PathBuf, PathBuf) {
     cluster.take_agent().terminate(TIMEOUT);
     cluster.kill_node(1);
     cluster.kill_node(2);
+    // A cluster whose clocks were ahead has left a lineage with a higher id.
+    let foreign = ["one", "two"].map(|place| cluster.path(place).join("app/@7fffffffffffffff"));
+    for lineage in &foreign {
+        fs::create_dir_all(lineage.join("0")).unwrap();
+        fs::write(lineage.join("0/0000000000000001-0000000000000001-00000000000000ff.seg"), "").unwrap();
+    }
     stdout(&recover(&cluster, 0, &["--yes"]));
+    foreign.iter().for_each(|lineage| fs::remove_dir_all(lineage).unwrap());
     cluster.start_node_again(0);
     (cluster, old, moved)
 }

@@ -8,6 +8,7 @@ use seawall_destination::{Destination, DestinationError};
 use seawall_host::time::UnixMillis;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::ObjectName;
+use seawall_proto::position::{Lineage, Txid};
 
 use super::destination_source::DestinationSource;
 use super::fork::{competing_lineages, last_object};
@@ -26,7 +27,8 @@ pub struct Stored {
     pub newest: ObjectName,
     /// Its length in bytes.
     newest_bytes: u64,
-    has_several_lineages: bool,
+    /// The last transaction of each lineage.
+    ends: BTreeMap<Lineage, Txid>,
     /// Describes the lineages that continued at the same time, once [`newest_states`] has read them.
     competing: Vec<String>,
     /// Number of objects.
@@ -53,8 +55,14 @@ impl Stored {
         })
     }
 
+    /// The last transaction of `lineage`, if there is any.
+    pub fn last_of(&self, lineage: Lineage) -> Option<Txid> {
+        self.ends.get(&lineage).copied()
+    }
+
     fn add(&mut self, name: ObjectName, bytes: u64) {
-        self.has_several_lineages |= name.lineage != self.newest.lineage;
+        let end = self.ends.entry(name.lineage).or_default();
+        *end = name.last.max(*end);
         if (name.lineage, name.last) > (self.newest.lineage, self.newest.last) {
             (self.newest, self.newest_bytes) = (name, bytes);
         }
@@ -63,7 +71,7 @@ impl Stored {
     }
 }
 
-/// Adds the databases at `destination` to `found`, whose size depends on the number of databases, not of objects.
+/// Adds the databases at `destination` to `found`, whose size depends on the number of lineages, not of objects.
 ///
 /// # Errors
 /// The destination's.
@@ -78,7 +86,7 @@ pub async fn find_databases(
         let nothing = Stored {
             newest: name,
             newest_bytes: object.size,
-            has_several_lineages: false,
+            ends: BTreeMap::new(),
             competing: Vec::new(),
             objects: 0,
             bytes: 0,
@@ -96,7 +104,7 @@ pub async fn newest_states(
 ) -> Vec<Result<NewestState, String>> {
     let reads = databases.iter_mut().map(|(database, stored)| async move {
         let source = DestinationSource::new(Arc::clone(destination), database.clone());
-        if stored.has_several_lineages {
+        if stored.ends.len() > 1 {
             let listing = source.list(SearchScope::Narrow).await.map_err(|error| error.to_string())?;
             stored.competing = competing_lineages(&source, &listing, When::Newest).await;
             let newest = listing.newest(When::Newest).and_then(|lineage| last_object(&listing, lineage));

@@ -22,7 +22,7 @@ use seawall_replica::consensus::{
     ConfiguredNode, ConsensusOptions, RecoverError, Survivor, Taken, nodes_with_data, refound,
 };
 use seawall_replica::membership::{Answer, Member, objection};
-use seawall_server::restore::{find_databases, show_time};
+use seawall_server::restore::{Stored, find_databases, newest_states, show_time};
 use seawall_server::security::open_node;
 use serde::Serialize;
 
@@ -102,8 +102,8 @@ struct RecoveredView {
 
 /// The newest state of each database on the node.
 type Heads = BTreeMap<DatabaseName, v1::Head>;
-/// The newest transaction of a database at each destination that has any.
-type AtDestinations = BTreeMap<(DatabaseName, String), (Lineage, Txid)>;
+/// What each destination has of a database, if anything.
+type AtDestinations = BTreeMap<(DatabaseName, String), Stored>;
 
 impl RecoveryView {
     fn new(config: &NodeConfig, outcome: &'static str, databases: Vec<RecoveredView>) -> Self {
@@ -197,8 +197,9 @@ impl RecoverArgs {
             let others = if silent.is_empty() { &others } else { &silent };
             confirm(name, &others.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")).await?;
         }
-        let taken = elsewhere.into_iter().filter_map(|((database, destination), (lineage, last))| {
-            (lineage.0 == heads.get(&database)?.lineage).then_some(Taken { database, destination, last })
+        let taken = elsewhere.into_iter().filter_map(|((database, destination), stored)| {
+            let last = stored.last_of(Lineage(heads.get(&database)?.lineage))?;
+            Some(Taken { database, destination, last })
         });
         lockout.recover(survivor, &taken.collect::<Vec<_>>()).await?;
         self.done(&config, databases)
@@ -269,8 +270,14 @@ async fn consensus_options(config: &NodeConfig) -> Result<ConsensusOptions, Comm
 async fn newest_at(destinations: &[NamedDestination]) -> Result<AtDestinations, CommandError> {
     let list = async |named: &NamedDestination| {
         let mut found = BTreeMap::new();
-        let listed = match time::timeout(LIST_TIMEOUT, find_databases(&*named.destination, &mut found)).await {
-            Ok(listed) => listed.map_err(|error| error.to_string()),
+        let listed = async {
+            find_databases(&*named.destination, &mut found).await.map_err(|error| error.to_string())?;
+            // Only to learn which lineage continues the others. The states may be encrypted.
+            drop(newest_states(&named.destination, &mut found).await);
+            Ok(())
+        };
+        let listed = match time::timeout(LIST_TIMEOUT, listed).await {
+            Ok(listed) => listed,
             Err(time::Elapsed) => Err(format!("{} does not answer", named.destination.url())),
         };
         listed.map(|()| (named.name.clone(), found)).map_err(|cause| {
@@ -282,9 +289,7 @@ async fn newest_at(destinations: &[NamedDestination]) -> Result<AtDestinations, 
     };
     let mut newest = AtDestinations::new();
     for (destination, found) in try_join_all(destinations.iter().map(list)).await? {
-        for (database, stored) in found {
-            newest.insert((database, destination.clone()), (stored.newest.lineage, stored.newest.last));
-        }
+        newest.extend(found.into_iter().map(|(database, stored)| ((database, destination.clone()), stored)));
     }
     Ok(newest)
 }
@@ -296,10 +301,11 @@ fn compare(config: &NodeConfig, heads: &Heads, elsewhere: &AtDestinations) -> Ve
         let (mut newest, mut newest_at) = ((Lineage(head.lineage), Txid(head.txid)), None);
         let mut destinations = BTreeMap::new();
         for named in &config.destinations {
-            let Some(there) = elsewhere.get(&(database.clone(), named.name.clone())) else { continue };
+            let Some(stored) = elsewhere.get(&(database.clone(), named.name.clone())) else { continue };
+            let there = (stored.newest.lineage, stored.newest.last);
             destinations.insert(named.name.clone(), there.1.0);
-            if *there > newest {
-                (newest, newest_at) = (*there, Some(named.name.clone()));
+            if there > newest {
+                (newest, newest_at) = (there, Some(named.name.clone()));
             }
         }
         let time = (head.txid > 0).then(|| show_time(UnixMillis(head.commit_time_ms)));
