@@ -60,6 +60,17 @@ impl Stored {
         self.ends.get(&lineage).copied()
     }
 
+    /// Whether this destination has a newer state of the database than an `other` one.
+    pub fn is_ahead_of(&self, other: &Self) -> bool {
+        let (own, theirs) = (self.newest, other.newest);
+        // Whoever has both lineages knows their order. Ids only tell what clocks said.
+        match (self.ends.contains_key(&theirs.lineage), other.ends.contains_key(&own.lineage)) {
+            (true, false) => true,
+            (false, true) => false,
+            _ => (own.lineage, own.last) > (theirs.lineage, theirs.last),
+        }
+    }
+
     fn add(&mut self, name: ObjectName, bytes: u64) {
         let end = self.ends.entry(name.lineage).or_default();
         *end = name.last.max(*end);
@@ -192,6 +203,10 @@ mod tests {
         assert_eq!(states[0].as_ref().unwrap().time, UnixMillis(next.states[7].time));
         let app = "app".parse().unwrap();
         assert_eq!((found[&app].newest, found[&app].fork()), (next.name(Level::Log, 1, 7), None));
+
+        let (name, _) = first.log(1, 5);
+        let behind = Stored { newest: name, ends: [(name.lineage, name.last)].into(), ..found[&app].clone() };
+        assert!(found[&app].is_ahead_of(&behind) && !behind.is_ahead_of(&found[&app]) && !behind.is_ahead_of(&behind));
 
         let (name, bytes) = History { lineage: 1 << 40, ..History::random(3, 3) }.log(1, 3);
         destination.create(&format!("app/{name}"), vec![bytes]).await.unwrap();

@@ -125,7 +125,7 @@ fn newest(listings: &[Listing]) -> Vec<RecoveredView> {
         let txids = there.clone().map(|(listing, (stored, _))| (listing.name.clone(), stored.newest.last.0));
         let destinations = txids.collect();
         // Of several, the one that is configured first.
-        let newest = there.rev().max_by_key(|(_, (stored, _))| (stored.newest.lineage, stored.newest.last));
+        let newest = there.reduce(|newest, next| if next.1.0.is_ahead_of(&newest.1.0) { next } else { newest });
         let (listing, (stored, state)) = newest?;
         Some(RecoveredView {
             name: name.to_string(),
