@@ -17,7 +17,7 @@ use crate::support::{Cluster, seawall, stdout, wait_for};
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A single node that has a database with some commits, whose agent has stopped cleanly.
-fn stopped() -> (Cluster, PathBuf) {
+pub fn stopped() -> (Cluster, PathBuf) {
     let mut cluster = Cluster::new(1, "");
     let database = cluster.ship();
     application::write(&database, SEED, Some(5));
@@ -41,7 +41,7 @@ pub fn note_of(database: &Path) -> FileNote {
 }
 
 /// Starts the agent with `database` after some more commits, and checks that the cluster follows it.
-fn ship(cluster: &mut Cluster, database: &Path, commits: i64) {
+pub fn ship(cluster: &mut Cluster, database: &Path, commits: i64) {
     application::write(database, SEED, Some(commits));
     cluster.move_database(database.to_owned());
     cluster.start_agent();

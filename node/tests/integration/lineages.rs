@@ -4,6 +4,12 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use prost::Message;
+use seawall_host::local;
+use seawall_proto::FILE_NOTE;
+use seawall_proto::v1::FileNote;
+
+use crate::copies::{duplicate, note_of, ship, stopped};
 use crate::support::application::{self, Contents};
 use crate::support::encryption::IDENTITY;
 use crate::support::{Cluster, seawall, stdout, wait_for};
@@ -114,6 +120,32 @@ fn a_restore_from_an_encrypted_destination_bridges_such_a_gap_too() {
     fs::write(&key, IDENTITY).unwrap();
     let restored = cluster.restore(&source, &["--identity", key.to_str().unwrap()]).unwrap();
     Contents::read(&restored).unwrap().assert_equals(&Contents::after(SEED, 15), &source);
+}
+
+#[test]
+fn a_parent_that_arrives_late_is_a_fork_unless_the_same_file_went_on() {
+    for is_copy in [true, false] {
+        let (mut cluster, original) = stopped();
+        let copy = duplicate(&original, cluster.path("copy.db"));
+        let lagging = FileNote { stopped_at: 0, ..note_of(&original) };
+        ship(&mut cluster, &original, 5);
+        cluster.take_agent().kill();
+        local::set_attribute(&original, FILE_NOTE, &lagging.encode_to_vec()).unwrap();
+        cluster.lose_nodes();
+        fs::rename(cluster.path("one/app"), cluster.path("late")).unwrap();
+        fs::remove_dir_all(cluster.path("two/app")).unwrap();
+        cluster.start_nodes();
+        ship(&mut cluster, if is_copy { &copy } else { &original }, 3);
+        for lineage in fs::read_dir(cluster.path("late")).unwrap().map(Result::unwrap) {
+            fs::rename(lineage.path(), cluster.path("one/app").join(lineage.file_name())).unwrap();
+        }
+        let restored = cluster.restore(&format!("file://{}/app", cluster.path("one").display()), &[]);
+        if is_copy {
+            assert!(restored.unwrap_err().contains("with --lineage:"));
+        } else {
+            assert_eq!(application::read_commits(&restored.unwrap()), 13);
+        }
+    }
 }
 
 #[test]

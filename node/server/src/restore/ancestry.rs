@@ -56,20 +56,33 @@ pub(super) fn find_survivors(origins: &mut Origins, ends: &BTreeMap<Lineage, Txi
 /// `moved` were handed over to another copy.
 ///
 /// A cluster may be lost before its first upload. The next lineage then continues the one before the gap, if that
-/// followed the very same file from beginning to end. That is the one that it found there: a lower id may also belong
-/// to a later lineage, whose clocks were behind.
+/// followed the very same file from beginning to end. That is the one that it found there, unless that descends from
+/// the missing one: a lower id may also belong to a later lineage, whose clocks were behind.
 pub(super) fn bridge_gaps(origins: &mut Origins, uploaded: &BTreeSet<Lineage>, moved: &BTreeSet<Lineage>) {
     let ancestor_of = |origin: &v1::Origin| {
         let parent = origin.parent.filter(|parent| parent.txid == 0)?;
         let earlier = uploaded.get(&Lineage(origin.found?.lineage)).filter(|earlier| earlier.0 < parent.lineage)?;
         let began = origins.get(earlier).filter(|_| !moved.contains(earlier))?;
-        (origin.copy != 0 && (origin.copy, &origin.agent_label) == (began.copy, &began.agent_label))
-            .then_some(earlier.0)
+        let is_same_file = origin.copy != 0 && (origin.copy, &origin.agent_label) == (began.copy, &began.agent_label);
+        (is_same_file && !descends(*earlier, Lineage(parent.lineage), origins)).then_some(earlier.0)
     };
     let ancestors: Vec<_> = origins.values().map(ancestor_of).collect();
     for (origin, ancestor) in origins.values_mut().zip(ancestors) {
         origin.ancestor = ancestor.unwrap_or(0);
     }
+}
+
+/// Whether the parents that `origins` name lead from `lineage` to `ancestor`.
+fn descends(lineage: Lineage, ancestor: Lineage, origins: &Origins) -> bool {
+    let parent = |lineage: &Lineage| Some(Lineage(origins.get(lineage)?.parent?.lineage));
+    // They may form a circle.
+    std::iter::successors(parent(&lineage), parent).take(origins.len()).any(|it| it == ancestor)
+}
+
+/// Whether the first lineage of a `line` claims to continue one of those after it. Then the order is a guess.
+pub(super) fn is_circle(line: &[Lineage], origins: &Origins) -> bool {
+    let all = line.iter().copied().collect();
+    line.first().and_then(|first| parent(*first, origins, &all)).is_some_and(|parent| all.contains(&parent))
 }
 
 /// At one destination, the number of the fence after which each lineage began.
@@ -269,12 +282,26 @@ mod tests {
 
     #[test]
     fn a_later_lineage_whose_clocks_were_behind_bridges_no_gap() {
-        // The destination has nothing of 2, which came first.
-        let mut origins = origins(&[(3, 2), (1, 3)]);
-        origins.values_mut().for_each(|origin| origin.copy = 7);
-        bridge_gaps(&mut origins, &[1, 3].map(Lineage).into(), &BTreeSet::new());
-        let ancestry = Ancestry { objects: &[object(1, 1, 1), object(3, 1, 1)], origins: &origins, fences: &[] };
-        assert_eq!(ancestry.in_order(), [3, 1].map(Lineage));
+        // The destination has nothing of 5, which came first. 6 may have stored its origin after 1 had uploaded.
+        let ancestor = |parents: &[(u64, u64)], found: Option<u64>| {
+            let mut origins = origins(parents);
+            origins.values_mut().for_each(|origin| origin.copy = 7);
+            let found = found.map(|lineage| v1::State { lineage, ..v1::State::default() });
+            origins.entry(Lineage(6)).and_modify(|origin| origin.found = found);
+            bridge_gaps(&mut origins, &[1, 2, 6].map(Lineage).into(), &BTreeSet::new());
+            origins[&Lineage(6)].ancestor
+        };
+        assert_eq!(ancestor(&[(6, 5), (1, 0)], Some(1)), 1, "an earlier one");
+        assert_eq!(ancestor(&[(6, 5), (1, 4)], None), 0, "it was not there yet");
+        assert_eq!(ancestor(&[(6, 5), (1, 6)], Some(1)), 0, "its child");
+        assert_eq!(ancestor(&[(6, 5), (1, 2), (2, 5)], Some(1)), 0, "the child of its sibling");
+    }
+
+    #[test]
+    fn lineages_that_continue_each_other_are_a_circle() {
+        let line = [1, 2].map(Lineage);
+        assert!(is_circle(&line, &origins(&[(1, 2), (2, 1)])));
+        assert!(!is_circle(&line, &origins(&[(1, 9), (2, 1)])));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use seawall_host::time::UnixMillis;
 use seawall_proto::position::{Lineage, Txid, show_txids};
 use seawall_proto::v1;
 
+use super::ancestry::is_circle;
 use super::options::When;
 use super::source::{Listing, RestoreSource, SourceObject};
 use super::{show_beginner, show_time, times};
@@ -17,6 +18,7 @@ pub(crate) async fn competing_lineages(source: &dyn RestoreSource, listing: &Lis
     let lineages = listing.lineages_by(when);
     let Some(newest) = lineages.last().copied() else { return Vec::new() };
     let (line, ancestry) = (listing.line_of(newest), listing.ancestry());
+    let line = if is_circle(&line, &listing.origins) { vec![newest] } else { line };
     let mut found = Vec::new();
     for lineage in &lineages[..lineages.len() - 1] {
         if line.iter().rev().any(|later| ancestry.is_settled(*lineage, *later)) {
@@ -40,6 +42,8 @@ pub(crate) async fn competing_lineages(source: &dyn RestoreSource, listing: &Lis
         let has_outlived = |next: &Lineage| {
             // The origin may have been stored late, or by a version that did not record what it found.
             listing.origins.get(next).is_some_and(|origin| origin.outlived_by == lineage.0)
+                || has_found(listing, *lineage, *next)
+                || is_unchecked_copy(listing, *next, *lineage)
                 || time.is_some_and(|time| time.0 > next.began_ms())
         };
         if next.is_none_or(has_outlived) {
@@ -116,6 +120,22 @@ fn has_all_of(listing: &Listing, next: Lineage, last: &SourceObject) -> bool {
     listing.origins.get(&next).is_some_and(has_it) || next.began_ms() == 0
 }
 
+/// Whether `other` was at the destination before the origin of `lineage`, whose cluster thus still ran then.
+fn has_found(listing: &Listing, lineage: Lineage, other: Lineage) -> bool {
+    listing.origins.get(&lineage).and_then(|origin| origin.found).is_some_and(|found| found.lineage == other.0)
+}
+
+/// Whether `next` began with a file from another host or path than `parent` followed last, and found nothing of
+/// `parent` to compare it with. Then only its note speaks for it.
+fn is_unchecked_copy(listing: &Listing, next: Lineage, parent: Lineage) -> bool {
+    let Some(origin) = listing.origins.get(&next) else { return false };
+    let followed = listing.origins.get(&parent);
+    let followed = followed.map(|it| if it.handover_epoch == 0 { &it.agent_label } else { &it.handover_label });
+    origin.parent.is_some_and(|noted| (noted.lineage, noted.txid) == (parent.0, 0))
+        && origin.found.is_none_or(|found| found.lineage != parent.0)
+        && followed != Some(&origin.agent_label)
+}
+
 /// The object that leads to the newest state of a lineage.
 pub(crate) fn last_object(listing: &Listing, lineage: Lineage) -> Option<&SourceObject> {
     listing.objects.iter().filter(|object| object.name.lineage == lineage).max_by_key(|object| object.name.last)
@@ -134,10 +154,12 @@ fn describe(listing: &Listing, lineage: Lineage, last: Option<UnixMillis>) -> St
 mod tests {
     use std::sync::Arc;
 
+    use seawall_destination::FileDestination;
     use seawall_proto::checksum::Checksum;
     use seawall_proto::object_name::{Level, ObjectName};
 
     use super::*;
+    use crate::restore::DestinationSource;
 
     fn object(lineage: u64, txid: u64, checksum: u64) -> SourceObject {
         let (lineage, txid, checksum_after) = (Lineage(lineage), Txid(txid), Checksum(checksum));
@@ -175,6 +197,27 @@ mod tests {
             has_all_of(&Listing { objects, origins, ..Listing::default() }, next, &object(1, 4, 40))
         };
         assert_eq!([(30, 3), (40, 3), (99, 3), (99, 4)].map(has_all), [false, true, false, true]);
+    }
+
+    #[tokio::test]
+    async fn a_parent_that_has_found_its_child_has_outlived_it_whatever_clocks_said() {
+        seawall_host::real::install();
+        let directory = tempfile::tempdir().unwrap();
+        let source = DestinationSource::new(Arc::new(FileDestination::new(directory.path())), "app".parse().unwrap());
+        let [parent, child] = [1, 2].map(|number| Lineage::new(1_800_000_000_000 + number, 0));
+        let state = |lineage: Lineage| Some(v1::State { lineage: lineage.0, ..v1::State::default() });
+        let competing = async |found, back| {
+            let origins = [
+                (parent, v1::Origin { found, parent: back, ..v1::Origin::default() }),
+                (child, v1::Origin { parent: state(parent), noted_txid: 1, ..v1::Origin::default() }),
+            ];
+            let objects = vec![object(parent.0, 3, 30), object(child.0, 1, 99)];
+            let listing = Listing { objects, origins: origins.into(), ..Listing::default() };
+            competing_lineages(&source, &listing, When::Newest).await.len()
+        };
+        assert_eq!(competing(None, None).await, 0);
+        assert_eq!(competing(state(child), None).await, 2);
+        assert_eq!(competing(None, state(child)).await, 2, "a circle");
     }
 
     #[test]
