@@ -23,6 +23,8 @@ pub(crate) fn add_origins(known: &mut Origins, more: Origins) {
                 std::mem::swap(&mut other, &mut origin);
             }
             origin.outlived_by = origin.outlived_by.max(other.outlived_by);
+            let is_parent = |found: &v1::State| origin.parent.is_some_and(|parent| parent.lineage == found.lineage);
+            origin.found = other.found.into_iter().chain(origin.found).max_by_key(|it| (is_parent(it), it.txid));
             origin.key = origin.key.or(other.key);
         }
         known.insert(lineage, origin);

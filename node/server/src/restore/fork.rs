@@ -1,6 +1,7 @@
 //! Lineages of one database that continued at the same time. Only its owner knows which one to restore.
 
 use seawall_host::time::UnixMillis;
+use seawall_proto::object_name::ObjectName;
 use seawall_proto::position::{Lineage, Txid, show_txids};
 use seawall_proto::v1;
 
@@ -43,7 +44,7 @@ pub(crate) async fn competing_lineages(source: &dyn RestoreSource, listing: &Lis
             // The origin may have been stored late, or by a version that did not record what it found.
             listing.origins.get(next).is_some_and(|origin| origin.outlived_by == lineage.0)
                 || has_found(listing, *lineage, *next)
-                || is_unchecked_copy(listing, *next, *lineage)
+                || is_unchecked_copy(listing, *next, last.name)
                 || time.is_some_and(|time| time.0 > next.began_ms())
         };
         if next.is_none_or(has_outlived) {
@@ -125,15 +126,17 @@ fn has_found(listing: &Listing, lineage: Lineage, other: Lineage) -> bool {
     listing.origins.get(&lineage).and_then(|origin| origin.found).is_some_and(|found| found.lineage == other.0)
 }
 
-/// Whether `next` began with a file from another host or path than `parent` followed last, and found nothing of
-/// `parent` to compare it with. Then only its note speaks for it.
-fn is_unchecked_copy(listing: &Listing, next: Lineage, parent: Lineage) -> bool {
+/// Whether `next` began with a file from another host or path than its parent followed last, and no destination could
+/// compare that file with the parent's `last` object. Then only its note speaks for it.
+fn is_unchecked_copy(listing: &Listing, next: Lineage, last: ObjectName) -> bool {
     let Some(origin) = listing.origins.get(&next) else { return false };
-    let followed = listing.origins.get(&parent);
+    let followed = listing.origins.get(&last.lineage);
     let followed = followed.map(|it| if it.handover_epoch == 0 { &it.agent_label } else { &it.handover_label });
-    origin.parent.is_some_and(|noted| (noted.lineage, noted.txid) == (parent.0, 0))
-        && origin.found.is_none_or(|found| found.lineage != parent.0)
-        && followed != Some(&origin.agent_label)
+    let is_unchecked = match origin.found.filter(|found| found.lineage == last.lineage.0) {
+        Some(found) => found.txid < last.last.0,
+        None => origin.parent.is_some_and(|parent| (parent.lineage, parent.txid) == (last.lineage.0, 0)),
+    };
+    is_unchecked && followed != Some(&origin.agent_label)
 }
 
 /// The object that leads to the newest state of a lineage.
@@ -156,10 +159,11 @@ mod tests {
 
     use seawall_destination::FileDestination;
     use seawall_proto::checksum::Checksum;
-    use seawall_proto::object_name::{Level, ObjectName};
+    use seawall_proto::object_name::Level;
 
     use super::*;
     use crate::restore::DestinationSource;
+    use crate::restore::ancestry::{Origins, add_origins};
 
     fn object(lineage: u64, txid: u64, checksum: u64) -> SourceObject {
         let (lineage, txid, checksum_after) = (Lineage(lineage), Txid(txid), Checksum(checksum));
@@ -218,6 +222,26 @@ mod tests {
         assert_eq!(competing(None, None).await, 0);
         assert_eq!(competing(state(child), None).await, 2);
         assert_eq!(competing(None, state(child)).await, 2, "a circle");
+    }
+
+    #[test]
+    fn a_copy_is_unchecked_unless_some_destination_had_all_of_its_parent() {
+        let is_unchecked = |found: &[u64], label: &str| {
+            let state = |txid| Some(v1::State { lineage: 1, txid, ..v1::State::default() });
+            let mut origins =
+                Origins::from([(Lineage(1), v1::Origin { agent_label: "a".into(), ..Default::default() })]);
+            for txid in found {
+                let (parent, found, agent_label) = (state(1), state(*txid), label.to_owned());
+                add_origins(
+                    &mut origins,
+                    [(Lineage(2), v1::Origin { parent, found, agent_label, ..Default::default() })].into(),
+                );
+            }
+            is_unchecked_copy(&Listing { origins, ..Listing::default() }, Lineage(2), object(1, 3, 30).name)
+        };
+        assert!(is_unchecked(&[1], "b"));
+        assert!(!is_unchecked(&[1], "a"), "the same file went on");
+        assert!(!is_unchecked(&[1, 3], "b") && !is_unchecked(&[3, 1], "b"));
     }
 
     #[test]
