@@ -126,6 +126,7 @@ fn parts_of_different_streams_never_make_up_one_segment() {
 
 #[test]
 fn a_claim_aborts_a_segment_in_parts() {
+    seawall_host::real::install();
     let mut state = ClusterState::default();
     state.apply(&claim(1), 1, 0);
     let mut one = part(1, 1, 0, 5);
@@ -304,6 +305,7 @@ proptest! {
         commands in commands(),
         steer in prop::collection::vec(prop::bool::weighted(0.7), 200),
     ) {
+        seawall_host::real::install();
         let mut state = ClusterState::default();
         let mut history: Vec<SegmentRecord> = Vec::new();
         let mut epoch = 0;

@@ -141,6 +141,7 @@ mod tests {
 
     #[test]
     fn a_database_goes_when_its_time_has_come_and_not_before() {
+        seawall_host::real::install();
         let mut state = state();
         assert!(!step(&mut state, Step::Remove(1000)), "nobody decided on it");
         schedule(&mut state);
@@ -168,6 +169,7 @@ mod tests {
 
     #[test]
     fn one_that_comes_after_it_is_another_one() {
+        seawall_host::real::install();
         let mut state = state();
         schedule(&mut state);
         assert!(step(&mut state, Step::Remove(100)));
@@ -178,6 +180,7 @@ mod tests {
 
     #[test]
     fn those_that_are_long_gone_are_forgotten_once_nothing_is_left_of_them() {
+        seawall_host::real::install();
         let mut state = ClusterState::default();
         for (lineage, cleaned) in [(1, true), (2, false)] {
             let gone = RemovedDatabase {
