@@ -28,6 +28,12 @@ pub fn check(
     }
 }
 
+/// Whether a machine that was only promised what it `inherited` from the `earlier` source has lost nothing if the next
+/// one goes on with `restored`. That may be a later state of the earlier machine, which kept writing.
+pub fn continues_inherited(inherited: Checksum, restored: Checksum, earlier: &SourceHistory) -> bool {
+    earlier.find(inherited).first().is_some_and(|state| earlier.holds_at_or_after(restored, *state))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -41,5 +47,12 @@ mod tests {
         assert_eq!(check([2, 1], restored, &source), Ok(()));
         assert!(check([1, 3], restored, &source).unwrap_err().contains("state 3 of the source was promised"));
         assert!(check([0], content(9).checksum, &source).is_err(), "a state that the source never had");
+    }
+
+    #[test]
+    fn an_inherited_state_is_kept_in_later_states_of_its_source_only() {
+        let continues =
+            |restored| continues_inherited(content(2).checksum, content(restored).checksum, &history(&[1, 2, 3]));
+        assert_eq!([1, 2, 3, 9].map(continues), [false, true, true, false]);
     }
 }

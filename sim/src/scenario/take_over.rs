@@ -58,6 +58,9 @@ enum Fate {
 /// The states of each source that its machine got receipts for, of all destinations.
 type Receipts = Arc<Mutex<Vec<(DatabaseName, usize)>>>;
 
+/// The sources of the machine before, and the state of each that a machine began with.
+type Inheritance = Vec<(Arc<Source>, Checksum)>;
+
 /// If the run is one of those, ends its cluster, and has machines take its place, one after another. The directory
 /// holds the databases.
 pub async fn take_over(last: &Stage, directory: &TemporaryDirectory) {
@@ -82,8 +85,9 @@ pub async fn take_over(last: &Stage, directory: &TemporaryDirectory) {
     begin(&machine);
     finale::heals(&machine).await;
     finale::takes_a_fresh_write(&machine).await;
+    let mut inherited = Inheritance::new();
     for number in 0..successors {
-        machine = match replace(&machine, number + 2, directory).await {
+        (machine, inherited) = match replace(&machine, &inherited, number + 2, directory).await {
             Ok(next) => next,
             Err(error) => return world.violate(GOES_ON, error),
         };
@@ -125,8 +129,13 @@ fn begin(stage: &Stage) {
     }
 }
 
-/// Another machine takes over from `old`, which is gone in the end; answers the new one.
-async fn replace(old: &Arc<Stage>, number: u64, directory: &TemporaryDirectory) -> Result<Arc<Stage>, String> {
+/// Another machine takes over from `old`, which `began_with` these states and is gone in the end. Returns the new one.
+async fn replace(
+    old: &Arc<Stage>,
+    began_with: &Inheritance,
+    number: u64,
+    directory: &TemporaryDirectory,
+) -> Result<(Arc<Stage>, Inheritance), String> {
     let world = world::current();
     let (fate, before, overlap) = world.draw(Stream::Faults, |random| {
         let fates = [Fate::Writes, Fate::Writes, Fate::Hangs, Fate::Gone];
@@ -163,14 +172,20 @@ async fn replace(old: &Arc<Stage>, number: u64, directory: &TemporaryDirectory) 
     time::sleep(overlap).await;
     drop(asking);
     let receipts = receipts.lock().clone();
-    for (source, restored) in inherited {
+    for (index, &(ref source, restored)) in inherited.iter().enumerate() {
         let promised = receipts.iter().filter(|(name, _)| name == source.name()).map(|(_, state)| *state);
+        if promised.clone().all(|state| state == 0)
+            && let Some((earlier, first)) = began_with.get(index)
+            && earlier.with_history(|history| taken_over::continues_inherited(*first, restored, history))
+        {
+            continue;
+        }
         if let Err(error) = source.with_history(|history| taken_over::check(promised, restored, history)) {
             world.violate(KEPT, format!("`{}`, {fate:?}: {error}", source.name()));
         }
     }
     leave(old).await;
-    Ok(new)
+    Ok((new, inherited))
 }
 
 /// Nothing runs on a machine any more, and its disk is gone.
