@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use seawall_destination::{Destination, DestinationError};
 use seawall_host::time::UnixMillis;
 use seawall_proto::database_name::DatabaseName;
@@ -23,13 +23,13 @@ const READS_AT_ONCE: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stored {
     /// An object that leads to the newest state. Among several lineages, that is the one that began last until
-    /// [`newest_states`] has read which one continues the others.
+    /// [`order_lineages`] or [`newest_states`] has read which one continues the others.
     pub newest: ObjectName,
     /// Its length in bytes.
     newest_bytes: u64,
     /// The last transaction of each lineage.
     ends: BTreeMap<Lineage, Txid>,
-    /// Describes the lineages that continued at the same time, once [`newest_states`] has read them.
+    /// Describes the lineages that continued at the same time, once their origins have been read.
     competing: Vec<String>,
     /// Number of objects.
     pub objects: u64,
@@ -60,6 +60,12 @@ impl Stored {
         self.ends.get(&lineage).copied()
     }
 
+    /// Whether this destination has a newer state of the database than `txid` of `lineage`.
+    pub fn is_beyond(&self, lineage: Lineage, txid: Txid) -> bool {
+        let is_continued = self.newest.lineage != lineage && self.ends.contains_key(&lineage);
+        is_continued || (self.newest.lineage, self.newest.last) > (lineage, txid)
+    }
+
     /// Whether this destination has a newer state of the database than an `other` one.
     pub fn is_ahead_of(&self, other: &Self) -> bool {
         let (own, theirs) = (self.newest, other.newest);
@@ -69,6 +75,18 @@ impl Stored {
             (false, true) => false,
             _ => (own.lineage, own.last) > (theirs.lineage, theirs.last),
         }
+    }
+
+    /// Among several lineages, finds the one that a restore chooses, and those that compete with it.
+    async fn read_origins(&mut self, source: &DestinationSource) -> Result<(), String> {
+        if self.ends.len() > 1 {
+            let listing = source.list(SearchScope::Narrow).await.map_err(|error| error.to_string())?;
+            self.competing = competing_lineages(source, &listing, When::Newest).await;
+            if let Some(newest) = listing.newest(When::Newest).and_then(|lineage| last_object(&listing, lineage)) {
+                (self.newest, self.newest_bytes) = (newest.name, newest.size);
+            }
+        }
+        Ok(())
     }
 
     fn add(&mut self, name: ObjectName, bytes: u64) {
@@ -107,6 +125,20 @@ pub async fn find_databases(
     destination.visit("", &mut see).await
 }
 
+/// Finds the newest lineage of each database that has several, without reading its state.
+///
+/// # Errors
+/// Why a database could not be listed.
+pub async fn order_lineages(
+    destination: &Arc<dyn Destination>,
+    databases: &mut BTreeMap<DatabaseName, Stored>,
+) -> Result<(), String> {
+    let reads = databases.iter_mut().map(async |(database, stored)| {
+        stored.read_origins(&DestinationSource::new(Arc::clone(destination), database.clone())).await
+    });
+    stream::iter(reads).buffer_unordered(READS_AT_ONCE).try_collect().await
+}
+
 /// Reads the newest state of each database from the end of an object, several at a time. It is the state that a restore
 /// chooses. The results are in the order of the names; an error says why a state could not be read.
 pub async fn newest_states(
@@ -115,14 +147,7 @@ pub async fn newest_states(
 ) -> Vec<Result<NewestState, String>> {
     let reads = databases.iter_mut().map(|(database, stored)| async move {
         let source = DestinationSource::new(Arc::clone(destination), database.clone());
-        if stored.ends.len() > 1 {
-            let listing = source.list(SearchScope::Narrow).await.map_err(|error| error.to_string())?;
-            stored.competing = competing_lineages(&source, &listing, When::Newest).await;
-            let newest = listing.newest(When::Newest).and_then(|lineage| last_object(&listing, lineage));
-            if let Some(newest) = newest {
-                (stored.newest, stored.newest_bytes) = (newest.name, newest.size);
-            }
-        }
+        stored.read_origins(&source).await?;
         let object = SourceObject::listed(&Arc::from(destination.url()), stored.newest, stored.newest_bytes);
         match times::summary(&source, &object).await {
             Ok(Some(summary)) => Ok(NewestState {
@@ -207,6 +232,8 @@ mod tests {
         let (name, _) = first.log(1, 5);
         let behind = Stored { newest: name, ends: [(name.lineage, name.last)].into(), ..found[&app].clone() };
         assert!(found[&app].is_ahead_of(&behind) && !behind.is_ahead_of(&found[&app]) && !behind.is_ahead_of(&behind));
+        assert!(found[&app].is_beyond(name.lineage, Txid(99)), "it has continued that lineage, whose id is higher");
+        assert!(behind.is_beyond(name.lineage, Txid(4)) && !behind.is_beyond(name.lineage, Txid(5)));
 
         let (name, bytes) = History { lineage: 1 << 40, ..History::random(3, 3) }.log(1, 3);
         destination.create(&format!("app/{name}"), vec![bytes]).await.unwrap();

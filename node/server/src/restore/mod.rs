@@ -44,7 +44,7 @@ pub use file_note::{is_known, note};
 pub use follow::follow;
 pub(crate) use fork::{competing_lineages, last_object};
 pub use history::{Gap, History, LevelTotal, LineageHistory, Run, TimedRun, history};
-pub use inventory::{NewestState, Stored, find_databases, newest_states};
+pub use inventory::{NewestState, Stored, find_databases, newest_states, order_lineages};
 pub use multi_source::MultiSource;
 pub use options::{DEFAULT_CHECKPOINT_INTERVAL, DEFAULT_PARALLELISM, RestoreOptions, When};
 pub use outcome::{Estimate, Outcome, PlannedObject, Progress, Restored, Silent};

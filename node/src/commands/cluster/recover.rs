@@ -2,32 +2,28 @@
 
 mod backups;
 mod lockout;
+mod newest;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Args;
-use futures::future::try_join_all;
 use indicatif::BinaryBytes;
 use schemars::JsonSchema;
 use seawall_destination::NamedDestination;
-use seawall_host::time::UnixMillis;
-use seawall_host::{local, task, time};
-use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
-use seawall_proto::v1;
+use seawall_host::{local, task};
+use seawall_proto::position::Lineage;
 use seawall_replica::consensus::{
     ConfiguredNode, ConsensusOptions, RecoverError, Survivor, Taken, nodes_with_data, refound,
 };
 use seawall_replica::membership::{Answer, Member, objection};
-use seawall_server::restore::{Stored, find_databases, newest_states, show_time};
 use seawall_server::security::open_node;
 use serde::Serialize;
 
 use self::backups::Backups;
 use self::lockout::Lockout;
+use self::newest::{Heads, compare, newest_at};
 use crate::commands::cluster_call::table;
 use crate::commands::destination_args::read_identities;
 use crate::commands::error::CommandError;
@@ -36,8 +32,6 @@ use crate::commands::used_destinations;
 use crate::commands::{print, print_json};
 use crate::config::{ClusterConfig, Machines, NodeConfig, load_cluster, process_environment};
 
-/// How long a destination may take to list all of its objects.
-const LIST_TIMEOUT: Duration = Duration::from_mins(30);
 /// What to do about a destination that stands in the way.
 const REPAIR_OR_REMOVE: &str =
     "Repair it, or remove it from the configuration and use another prefix when you add it again";
@@ -99,11 +93,6 @@ struct RecoveredView {
     /// The destination that has the newest state; `None` if the node has it.
     newest_at: Option<String>,
 }
-
-/// The newest state of each database on the node.
-type Heads = BTreeMap<DatabaseName, v1::Head>;
-/// What each destination has of a database, if anything.
-type AtDestinations = BTreeMap<(DatabaseName, String), Stored>;
 
 impl RecoveryView {
     fn new(config: &NodeConfig, outcome: &'static str, databases: Vec<RecoveredView>) -> Self {
@@ -264,56 +253,6 @@ async fn consensus_options(config: &NodeConfig) -> Result<ConsensusOptions, Comm
     let nodes = nodes.map(|member| ConfiguredNode { id: member.id, address: member.address.to_string() }).collect();
     let options = ConsensusOptions::new(config.cluster_name.clone(), config.id, config.data_dir.clone(), nodes);
     Ok(ConsensusOptions { credentials: security.credentials, ..options })
-}
-
-/// What destinations have. All of them must answer, because the cluster continues its numbering after that.
-async fn newest_at(destinations: &[NamedDestination]) -> Result<AtDestinations, CommandError> {
-    let list = async |named: &NamedDestination| {
-        let mut found = BTreeMap::new();
-        let listed = async {
-            find_databases(&*named.destination, &mut found).await.map_err(|error| error.to_string())?;
-            // Only to learn which lineage continues the others. The states may be encrypted.
-            drop(newest_states(&named.destination, &mut found).await);
-            Ok(())
-        };
-        let listed = match time::timeout(LIST_TIMEOUT, listed).await {
-            Ok(listed) => listed,
-            Err(time::Elapsed) => Err(format!("{} does not answer", named.destination.url())),
-        };
-        listed.map(|()| (named.name.clone(), found)).map_err(|cause| {
-            CommandError::failure(format!(
-                "cannot list the destination {}, whose history the cluster has to continue: {cause}. {REPAIR_OR_REMOVE}",
-                named.name
-            ))
-        })
-    };
-    let mut newest = AtDestinations::new();
-    for (destination, found) in try_join_all(destinations.iter().map(list)).await? {
-        newest.extend(found.into_iter().map(|(database, stored)| ((database, destination.clone()), stored)));
-    }
-    Ok(newest)
-}
-
-/// Where the newest state of each database is, also of those that this node has not heard of.
-fn compare(config: &NodeConfig, heads: &Heads, elsewhere: &AtDestinations) -> Vec<RecoveredView> {
-    let compare = |database: &DatabaseName| {
-        let head = heads.get(database).cloned().unwrap_or_default();
-        let (mut newest, mut newest_at) = ((Lineage(head.lineage), Txid(head.txid)), None);
-        let mut destinations = BTreeMap::new();
-        for named in &config.destinations {
-            let Some(stored) = elsewhere.get(&(database.clone(), named.name.clone())) else { continue };
-            let there = (stored.newest.lineage, stored.newest.last);
-            destinations.insert(named.name.clone(), there.1.0);
-            if there > newest {
-                (newest, newest_at) = (there, Some(named.name.clone()));
-            }
-        }
-        let time = (head.txid > 0).then(|| show_time(UnixMillis(head.commit_time_ms)));
-        let size_bytes = (head.txid > 0).then(|| u64::from(head.page_count) * u64::from(head.page_size));
-        RecoveredView { name: database.to_string(), txid: head.txid, time, size_bytes, destinations, newest_at }
-    };
-    let names: BTreeSet<&DatabaseName> = heads.keys().chain(elsewhere.keys().map(|(database, _)| database)).collect();
-    names.into_iter().map(compare).collect()
 }
 
 fn show(
