@@ -46,9 +46,7 @@ pub(super) fn find_parents(origins: &mut Origins, segments: &[(ObjectName, u64)]
 /// Notes in the `origins` of one destination which lineages have gone on there after the next one had begun. `ends` has
 /// their last txids. No clock has a say in this.
 pub(super) fn find_survivors(origins: &mut Origins, ends: &BTreeMap<Lineage, Txid>) {
-    let has_gone_on = |found: &v1::State| {
-        ends.get(&Lineage(found.lineage)).is_some_and(|end| end.0 > found.txid) && !mutant("forks-told-by-clocks")
-    };
+    let has_gone_on = |found: &v1::State| ends.get(&Lineage(found.lineage)).is_some_and(|end| end.0 > found.txid);
     for origin in origins.values_mut() {
         origin.outlived_by = origin.found.filter(has_gone_on).map_or(0, |found| found.lineage);
     }

@@ -1,5 +1,6 @@
 //! Lineages of one database that continued at the same time. Only its owner knows which one to restore.
 
+use seawall_host::probe::mutant;
 use seawall_host::time::UnixMillis;
 use seawall_proto::object_name::ObjectName;
 use seawall_proto::position::{Lineage, Txid, show_txids};
@@ -41,10 +42,7 @@ pub(crate) async fn competing_lineages(source: &dyn RestoreSource, listing: &Lis
             continue;
         }
         let has_outlived = |next: &Lineage| {
-            // The origin may have been stored late, or by a version that did not record what it found.
-            listing.origins.get(next).is_some_and(|origin| origin.outlived_by == lineage.0)
-                || has_found(listing, *lineage, *next)
-                || is_unchecked_copy(listing, *next, last.name)
+            has_gone_on_beside(listing, *next, last.name) && !mutant("forks-told-by-clocks")
                 || time.is_some_and(|time| time.0 > next.began_ms())
         };
         if next.is_none_or(has_outlived) {
@@ -60,43 +58,35 @@ pub(crate) async fn competing_lineages(source: &dyn RestoreSource, listing: &Lis
     found
 }
 
-/// Describes the commits of other lineages that the writer of the newest one did not continue when it took over.
+/// Describes the commits of other lineages that the newest one lacks, because some writer took over without them.
 pub(super) fn discarded_commits(listing: &Listing, when: When) -> Vec<String> {
     let lineages = listing.lineages_by(when);
     let Some((newest, others)) = lineages.split_last() else { return Vec::new() };
     let (line, ancestry) = (listing.line_of(*newest), listing.ancestry());
-    let parent = listing.origins.get(newest).and_then(|origin| origin.parent).unwrap_or_default();
-    if parent.lineage != 0
-        && !listing.origins.contains_key(&Lineage(parent.lineage))
-        && !others.contains(&Lineage(parent.lineage))
-    {
-        // This source missed the lineage in between, which may have continued all of them.
-        return Vec::new();
-    }
-    let is_news = |lineage: &&Lineage| {
-        if lineage.0 == parent.lineage && parent.txid > 0 {
-            return true;
-        }
+    let parent_of = |lineage: &Lineage| listing.origins.get(lineage).and_then(|origin| origin.parent);
+    // If this source missed the lineage in between, that may have continued all of them.
+    let has_gap = parent_of(newest)
+        .map(|parent| Lineage(parent.lineage))
+        .is_some_and(|parent| !listing.origins.contains_key(&parent) && !others.contains(&parent));
+    let last_kept = |lineage: Lineage| {
         let mut earlier = line.iter().rev().filter(|later| *later != newest);
-        ancestry.is_settled(**lineage, *newest) && !earlier.any(|later| ancestry.is_settled(**lineage, *later))
+        let child = line.iter().skip_while(|it| **it != lineage).nth(1).copied();
+        match child.and_then(|child| Some((child, parent_of(&child).filter(|parent| parent.lineage == lineage.0)?))) {
+            // What was never acknowledged is only news once.
+            Some((child, _)) if child != *newest && ancestry.is_settled(lineage, child) => None,
+            Some((child, parent)) => Some(continued_at(listing, child, parent)).filter(|txid| *txid > Txid::NONE),
+            None if has_gap || !ancestry.is_settled(lineage, *newest) => None,
+            None => (!earlier.any(|later| ancestry.is_settled(lineage, *later))).then_some(Txid::NONE),
+        }
     };
     let tail = |lineage: &Lineage| {
-        let known = if parent.lineage == lineage.0 { continued_at(listing, *newest, parent) } else { Txid::NONE };
-        let last = listing.last_of(*lineage).filter(|last| *last > known)?;
+        let kept = last_kept(*lineage)?;
+        let last = listing.last_of(*lineage).filter(|last| *last > kept)?;
         let by =
             listing.origins.get(lineage).map_or_else(String::new, |origin| format!(" by {}", show_beginner(origin)));
-        Some(format!("{}{by} (--lineage {lineage} restores it)", show_txids(known.next(), last)))
+        Some(format!("{}{by} (--lineage {lineage} restores it)", show_txids(kept.next(), last)))
     };
-    others.iter().filter(is_news).filter_map(tail).collect()
-}
-
-/// A lineage that continued the history after `state`, but of which the source has nothing, perhaps because it was away
-/// all that time.
-pub(super) fn missed_after(listing: &Listing, (lineage, txid): (Lineage, Txid)) -> Option<Lineage> {
-    let parents = listing.origins.values().filter_map(|origin| Some(Lineage(origin.parent?.lineage)));
-    let is_missed = |parent: &Lineage| *parent > lineage && listing.last_of(*parent).is_none();
-    let next = listing.lineages().into_iter().filter(|other| *other > lineage).min()?;
-    parents.filter(|parent| *parent < next).find(is_missed).filter(|_| listing.last_of(lineage) == Some(txid))
+    others.iter().filter_map(tail).collect()
 }
 
 /// The last transaction of its `parent` that `lineage` has. A file that was shipped before does not say how far it is,
@@ -110,7 +100,7 @@ fn continued_at(listing: &Listing, lineage: Lineage, parent: v1::State) -> Txid 
 }
 
 /// Whether `next` continues the lineage that ends with `last` from its very end.
-fn has_all_of(listing: &Listing, next: Lineage, last: &SourceObject) -> bool {
+pub(super) fn has_all_of(listing: &Listing, next: Lineage, last: &SourceObject) -> bool {
     let has_it = |origin: &v1::Origin| {
         let Some(parent) = origin.parent else { return false };
         // Uploads of what its file had may have arrived after its origin.
@@ -121,22 +111,21 @@ fn has_all_of(listing: &Listing, next: Lineage, last: &SourceObject) -> bool {
     listing.origins.get(&next).is_some_and(has_it) || next.began_ms() == 0
 }
 
-/// Whether `other` was at the destination before the origin of `lineage`, whose cluster thus still ran then.
-fn has_found(listing: &Listing, lineage: Lineage, other: Lineage) -> bool {
-    listing.origins.get(&lineage).and_then(|origin| origin.found).is_some_and(|found| found.lineage == other.0)
-}
-
-/// Whether `next` began with a file from another host or path than its parent followed last, and no destination could
-/// compare that file with the parent's `last` object. Then only its note speaks for it.
-fn is_unchecked_copy(listing: &Listing, next: Lineage, last: ObjectName) -> bool {
-    let Some(origin) = listing.origins.get(&next) else { return false };
-    let followed = listing.origins.get(&last.lineage);
-    let followed = followed.map(|it| if it.handover_epoch == 0 { &it.agent_label } else { &it.handover_label });
+/// Whether origins show, without any clock, that the file of `next` lacked its parent's `last` object.
+fn has_gone_on_beside(listing: &Listing, next: Lineage, last: ObjectName) -> bool {
+    let (Some(origin), of_parent) = (listing.origins.get(&next), listing.origins.get(&last.lineage)) else {
+        return false;
+    };
+    // The parent has grown at a destination since `next` began there, or has itself begun there after `next`.
+    let is_seen = origin.outlived_by == last.lineage.0
+        || of_parent.and_then(|it| it.found).is_some_and(|it| it.lineage == next.0);
+    // No destination had that object when the file was checked. If that is another file, only its note speaks for it.
     let is_unchecked = match origin.found.filter(|found| found.lineage == last.lineage.0) {
         Some(found) => found.txid < last.last.0,
         None => origin.parent.is_some_and(|parent| (parent.lineage, parent.txid) == (last.lineage.0, 0)),
     };
-    is_unchecked && followed != Some(&origin.agent_label)
+    let followed = of_parent.map(|it| if it.handover_epoch == 0 { &it.agent_label } else { &it.handover_label });
+    is_seen || is_unchecked && followed != Some(&origin.agent_label) && !mutant("unchecked-copy-trusted")
 }
 
 /// The object that leads to the newest state of a lineage.
@@ -154,7 +143,7 @@ fn describe(listing: &Listing, lineage: Lineage, last: Option<UnixMillis>) -> St
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::sync::Arc;
 
     use seawall_destination::FileDestination;
@@ -165,7 +154,7 @@ mod tests {
     use crate::restore::DestinationSource;
     use crate::restore::ancestry::{Origins, add_origins};
 
-    fn object(lineage: u64, txid: u64, checksum: u64) -> SourceObject {
+    pub(in crate::restore) fn object(lineage: u64, txid: u64, checksum: u64) -> SourceObject {
         let (lineage, txid, checksum_after) = (Lineage(lineage), Txid(txid), Checksum(checksum));
         let name = ObjectName { lineage, level: Level::Log, first: txid, last: txid, checksum_after, base: None };
         SourceObject::listed(&Arc::from("here"), name, 100)
@@ -178,17 +167,6 @@ mod tests {
         let parent = Some(v1::State { lineage: 1, txid, checksum: 10 * txid, fenced: false });
         let origins = [(Lineage(2), v1::Origin { parent, ..v1::Origin::default() })].into();
         discarded_commits(&Listing { objects, origins, ..Listing::default() }, When::Newest)
-    }
-
-    #[test]
-    fn notices_a_missing_lineage_only_right_after_the_state_that_is_restored() {
-        let objects = vec![object(1, 1, 1), object(1, 2, 2), object(3, 1, 3), object(5, 1, 4)];
-        let origin =
-            |lineage| v1::Origin { parent: Some(v1::State { lineage, ..Default::default() }), ..Default::default() };
-        let origins = [(Lineage(3), origin(1)), (Lineage(5), origin(4))].into();
-        let listing = Listing { objects, origins, ..Listing::default() };
-        let missed = |(lineage, txid)| missed_after(&listing, (Lineage(lineage), Txid(txid)));
-        assert_eq!([(1, 1), (1, 2), (3, 1), (5, 1)].map(missed), [None, None, Some(Lineage(4)), None]);
     }
 
     #[test]
@@ -237,7 +215,7 @@ mod tests {
                     [(Lineage(2), v1::Origin { parent, found, agent_label, ..Default::default() })].into(),
                 );
             }
-            is_unchecked_copy(&Listing { origins, ..Listing::default() }, Lineage(2), object(1, 3, 30).name)
+            has_gone_on_beside(&Listing { origins, ..Listing::default() }, Lineage(2), object(1, 3, 30).name)
         };
         assert!(is_unchecked(&[1], "b"));
         assert!(!is_unchecked(&[1], "a"), "the same file went on");
@@ -250,5 +228,23 @@ mod tests {
         assert_eq!(left_out(2, 99), tail, "a file that was restored earlier");
         assert_eq!(left_out(4, 20), tail, "an old copy");
         assert!(left_out(4, 40).is_empty() && left_out(4, 99).is_empty());
+        assert_eq!(left_out(0, 20), tail, "an old copy, at a destination that lacks its parent");
+        assert!(left_out(0, 99).is_empty());
+    }
+
+    #[test]
+    fn names_what_an_ancestor_has_left_out_unless_that_was_never_acknowledged() {
+        let left_out = |fenced| {
+            let objects = vec![object(1, 2, 20), object(1, 4, 40), object(2, 1, 99), object(3, 1, 98)];
+            let origin = |lineage, txid, checksum| {
+                let parent = Some(v1::State { lineage, txid, checksum, fenced });
+                v1::Origin { parent, ..v1::Origin::default() }
+            };
+            let origins = [(Lineage(2), origin(1, 2, 20)), (Lineage(3), origin(2, 1, 99))].into();
+            let fences = vec![[1, 2, 3].map(|number| (Lineage(number), number)).into()];
+            discarded_commits(&Listing { objects, origins, fences, ..Listing::default() }, When::Newest)
+        };
+        assert_eq!(left_out(false), ["txid 3 to 4 (--lineage 1 restores it)"]);
+        assert!(left_out(true).is_empty());
     }
 }

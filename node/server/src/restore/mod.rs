@@ -8,6 +8,7 @@ mod checkpoint;
 mod cluster_source;
 mod database_file;
 mod destination_source;
+mod doubts;
 mod error;
 mod estimate;
 mod file_note;

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use seawall_host::probe::mutant;
-use seawall_host::time::UnixMillis;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::position::{Lineage, Position, Txid};
 
@@ -15,7 +14,7 @@ use super::outcome::Progress;
 use super::plan::{self, Goal, Plan, PlanError};
 use super::source::{Listing, RestoreSource, SearchScope, SourceError, SourceObject};
 use super::times::{self, Resolved};
-use super::{fork, show_time};
+use super::{doubts, fork};
 
 /// How often to list a source that keeps changing.
 const MAX_LISTINGS: usize = 20;
@@ -124,17 +123,11 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Warns if a newer state than that of `plan` may have existed at the wanted time, in a lineage that is not here.
-    fn warn_of_missed(&mut self, plan: &Plan) {
-        let (When::Time(time), None) = (self.options.when, self.options.lineage) else { return };
-        let missed = fork::missed_after(&self.listing, (plan.lineage, plan.target));
-        if let Some(missed) = missed.filter(|missed| missed.began_ms() <= time.0) {
-            self.warn_once(format!(
-                "the database may have had a newer state at that time: {} has nothing of lineage {missed}, which \
-                 began at {}. Try another destination",
-                self.source.describe(),
-                show_time(UnixMillis(missed.began_ms()))
-            ));
+    /// Warns if the database may have had another state at the wanted time than that of `plan`.
+    async fn warn_of_doubts(&mut self, plan: &Plan) {
+        let (When::Time(time), None, None) = (self.options.when, self.options.lineage, self.fixed) else { return };
+        for doubt in doubts::about_time(self.source, &self.listing, plan, time).await {
+            self.warn_once(doubt);
         }
     }
 
@@ -263,7 +256,7 @@ impl<'a> Search<'a> {
         loop {
             let error = match self.plan_once(proven).await {
                 Ok(plan) => {
-                    self.warn_of_missed(&plan);
+                    self.warn_of_doubts(&plan).await;
                     self.fixed = Some((plan.lineage, plan.target));
                     let first = plan.steps.first().filter(|step| step.goes_back(&self.listing.objects));
                     self.goes_back = first.map(|step| step.object);
