@@ -32,6 +32,8 @@ pub(crate) struct Common {
     pub(crate) agent_id: u64,
     pub(crate) cluster: Cluster,
     pub(crate) sizes: AgentSizes,
+    /// See [`DriverConfig::trusts_restores`].
+    pub(crate) trusts_restores: bool,
     /// See [`DriverConfig::known_defects`].
     pub(crate) known_defects: Arc<Mutex<BTreeSet<String>>>,
     /// See [`DriverConfig::sync_turn`].
@@ -152,7 +154,7 @@ impl Fleet {
     fn add(&mut self, config: DatabaseConfig, root: Option<Arc<Path>>) {
         let DatabaseConfig { path, name, take_over, new_lineage } = config;
         let shared = Arc::new(Shared::default());
-        let Common { agent_id, cluster, sizes, known_defects, sync_turn } = &self.common;
+        let Common { agent_id, cluster, sizes, trusts_restores, known_defects, sync_turn } = &self.common;
         let label = label_of(&path);
         self.databases.insert(DatabaseHandle {
             name: name.clone(),
@@ -166,6 +168,7 @@ impl Fleet {
             name,
             take_over,
             new_lineage,
+            trusts_restores: *trusts_restores,
             agent_id: *agent_id,
             label,
             sizes: sizes.clone(),

@@ -91,6 +91,9 @@ pub struct AgentConfig {
     pub credentials: Option<Arc<dyn Credentials>>,
     /// Where it runs.
     pub placement: Placement,
+    /// This process has compared restored files with the destinations, and starts an application on them. A new cluster
+    /// then follows them even if the previous writer's last commits turn up later.
+    pub trusts_restores: bool,
 }
 
 /// Why an agent did not start.
@@ -173,6 +176,7 @@ impl Agent {
                 agent_id,
                 cluster,
                 sizes: config.sizes,
+                trusts_restores: config.trusts_restores,
                 known_defects: Arc::default(),
                 sync_turn: Arc::new(Semaphore::new(1)),
             },

@@ -2,7 +2,8 @@
 
 use prost::Message;
 
-use crate::v1::{FileNote, Head, Move};
+use crate::position::Lineage;
+use crate::v1::{ClaimRequest, FileNote, Head, Move};
 
 impl FileNote {
     /// The note in the value of the attribute [`FILE_NOTE`](crate::FILE_NOTE); an empty one if there is no valid note.
@@ -30,6 +31,20 @@ impl FileNote {
             restored => (restored, state.checksum, 0),
         };
         (txid > 0).then(|| Head { lineage: state.lineage, txid, checksum, commit_time_ms, ..Head::default() })
+    }
+
+    /// Whether its state was restored as the newest, unless that restore has taken over from the previous writer.
+    pub fn is_restored_as_newest(&self) -> bool {
+        self.state.is_some_and(|state| state.txid > 0 && state.txid == self.stopped_at && !state.fenced)
+    }
+}
+
+impl ClaimRequest {
+    /// The lineage in which a cluster has last followed the file; `None` if none has, or if something was restored to
+    /// it since. A restore notes its txid, and keeps the number of the file that it replaces.
+    pub fn followed_in(&self) -> Option<Lineage> {
+        let has_number = self.file.is_some_and(|file| file.copy != 0);
+        self.noted.filter(|state| state.txid == 0 && has_number).map(|state| Lineage(state.lineage))
     }
 }
 

@@ -18,6 +18,8 @@ pub(crate) struct DriverConfig {
     pub(crate) name: DatabaseName,
     pub(crate) take_over: bool,
     pub(crate) new_lineage: bool,
+    /// See [`AgentConfig::trusts_restores`](crate::AgentConfig::trusts_restores).
+    pub(crate) trusts_restores: bool,
     pub(crate) agent_id: u64,
     pub(crate) label: String,
     pub(crate) sizes: AgentSizes,

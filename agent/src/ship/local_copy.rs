@@ -7,7 +7,7 @@ use std::time::Duration;
 use seawall_host::{local, task, time};
 use seawall_proto::checksum::Checksum;
 use seawall_proto::state::PageVector;
-use seawall_proto::v1::{ClaimRequest, FileId, FileNote, Head, Move, State};
+use seawall_proto::v1::{ClaimRequest, FileId, FileNote, Head, Move};
 
 use super::note::{boot, machine, read_note, whereabouts};
 use super::source::{NO_HEAD, Source};
@@ -42,12 +42,8 @@ impl LocalCopy {
     pub fn claim(self) -> ClaimRequest {
         let Self { file, note, moved } = self;
         let (noted, last_state, key) = (note.state, note.last_state(), note.key);
-        ClaimRequest { file, noted, moved, last_state, key, ..ClaimRequest::default() }
-    }
-
-    /// The state that was restored to it as the newest, unless that restore has taken over from the previous writer.
-    pub fn restored_as_newest(self) -> Option<State> {
-        self.note.state.filter(|noted| noted.txid > 0 && noted.txid == self.note.stopped_at && !noted.fenced)
+        let is_restored_as_newest = note.is_restored_as_newest();
+        ClaimRequest { file, noted, moved, last_state, key, is_restored_as_newest, ..ClaimRequest::default() }
     }
 
     /// The checksum of `head`, if this file, at `path`, shows that it has that state or has gone on from it. No symbolic

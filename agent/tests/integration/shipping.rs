@@ -32,6 +32,7 @@ fn config(fake: &Fake, path: &Path, take_over: bool) -> AgentConfig {
         sizes: AgentSizes::default(),
         credentials: None,
         placement: Placement::Apart,
+        trusts_restores: false,
     }
 }
 

@@ -116,6 +116,7 @@ async fn in_haste() {
         sizes: AgentSizes::default(),
         credentials: None,
         placement: Placement::Apart,
+        trusts_restores: false,
     });
     let agent = agent.await.unwrap();
     let database = agent.databases().all().remove(0);

@@ -46,8 +46,7 @@ impl AgentArgs {
         self.claim.check(&config)?;
         // Listen from the start, or SIGHUP would end the program.
         let hang_ups = process::hang_ups();
-        let ClaimArgs { take_over, new_lineage } = &self.claim;
-        let mut agent = RunningAgent::start(config.clone(), *take_over, new_lineage, Placement::Apart).await?;
+        let mut agent = RunningAgent::start(config.clone(), &self.claim, Placement::Apart, false).await?;
         let reload = async || {
             let new = config::AgentConfig::load(&self.config, &process_environment).await?;
             let client = Client::open(&new.client).await?;
@@ -70,14 +69,16 @@ pub(super) struct RunningAgent {
 }
 
 impl RunningAgent {
-    /// Starts the agent of this process. It becomes the writer of all its databases if it is to `take_over`, and its copies of
-    /// `new_lineage` become the newest states.
+    /// Starts the agent of this process, which `has_application` if it also starts that.
     pub(super) async fn start(
         config: config::AgentConfig,
-        take_over: bool,
-        new_lineage: &[DatabaseName],
+        ClaimArgs { take_over, new_lineage }: &ClaimArgs,
         placement: Placement,
+        has_application: bool,
     ) -> Result<Self, CommandError> {
+        // Nobody else can ship to a single machine: an agent that it still knows is the previous one, which has died.
+        // Among several, the one that runs the application ships, provided that its copy continues the newest state.
+        let take_over = *take_over || placement == Placement::SingleMachine || has_application;
         let (databases, searches) = databases_of(&config, take_over, new_lineage);
         let client = Client::open(&config.client).await?;
         let failure = |error: &dyn std::fmt::Display| CommandError::failure(error.to_string());
@@ -92,6 +93,7 @@ impl RunningAgent {
             sizes: AgentSizes { wal_bytes: config.wal_limit, ..AgentSizes::default() },
             credentials: client.credentials(),
             placement,
+            trusts_restores: has_application,
         });
         let agent = agent.await.map_err(|error| failure(&error))?;
         let http = match http {

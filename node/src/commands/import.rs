@@ -56,7 +56,7 @@ impl ImportArgs {
         progress.end();
         let imported = imported.map_err(|error| CommandError::failure(error.to_string()))?;
         if let Some(file) = &self.continued_by {
-            let noted = note(file, imported.newest).await;
+            let noted = note(file, imported.newest, false).await;
             noted.map_err(|error| {
                 let file = file.display();
                 CommandError::failure(format!(

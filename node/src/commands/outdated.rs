@@ -14,7 +14,7 @@ use seawall_proto::position::{Lineage, Txid};
 use seawall_proto::v1::{ClaimRequest, State};
 use seawall_replica::consensus::Replica;
 use seawall_replica::state::DatabaseView;
-use seawall_server::fanout::{CopyStatus, FollowedCopy, has_gone_on, newer_copy, with_key};
+use seawall_server::fanout::{CopyStatus, NotedCopy, newer_copy, with_key};
 use seawall_server::node::Node;
 use seawall_server::restore::SearchScope;
 use seawall_server::service::ingest::{is_same_place, may_follow, other_copy};
@@ -65,9 +65,8 @@ impl<F: AsyncFn() -> bool> Judge<'_, F> {
     /// Destinations have until `deadline` for the first question.
     async fn verdict(&self, DatabaseConfig { path, name }: &DatabaseConfig, deadline: Instant) -> Verdict {
         let Some(copy) = copy_at(path).await else { return Verdict::Current };
-        let (mut claim, restored) =
-            (ClaimRequest { agent_label: label_of(path), ..copy.claim() }, copy.restored_as_newest());
-        match self.status(name, &claim, restored, deadline).await {
+        let mut claim = ClaimRequest { agent_label: label_of(path), ..copy.claim() };
+        match self.status(name, &claim, deadline).await {
             CopyStatus::Current => return Verdict::Current,
             CopyStatus::Unknown => return Verdict::Unknown,
             CopyStatus::Superseded(_) => {}
@@ -81,17 +80,18 @@ impl<F: AsyncFn() -> bool> Judge<'_, F> {
             // The agent still checks that the content is no earlier state.
             claim.reached = copy.reached(None, path, view.head.clone(), true).await;
         }
-        if claim.reached.is_some() && self.status(name, &claim, restored, deadline).await == CopyStatus::Current {
+        if claim.reached.is_some() && self.status(name, &claim, deadline).await == CopyStatus::Current {
             return Verdict::KnownByContent;
         }
         // Like the agent, this reads a file only if nothing else speaks for it.
         claim.checksum = checksum_of(path).await;
+        let restored = claim.noted.filter(|_| claim.is_restored_as_newest);
         // What somebody has restored from another database's backup is not ours to replace.
         let is_in_history = |state: State| {
             claim.checksum == Some(state.checksum)
                 && view.as_ref().is_none_or(|view| view.head.lineage == state.lineage)
         };
-        match self.status(name, &claim, restored, Instant::now() + ASK_TIMEOUT).await {
+        match self.status(name, &claim, Instant::now() + ASK_TIMEOUT).await {
             CopyStatus::Superseded(_) if restored.is_some_and(is_in_history) => Verdict::Replaceable,
             CopyStatus::Superseded(label) => {
                 // A node that lags knows less than the destinations that have spoken.
@@ -106,32 +106,23 @@ impl<F: AsyncFn() -> bool> Judge<'_, F> {
     }
 
     /// If the cluster does not know the database, or this node lags, destinations are asked.
-    async fn status(
-        &self,
-        name: &DatabaseName,
-        claim: &ClaimRequest,
-        restored: Option<State>,
-        deadline: Instant,
-    ) -> CopyStatus {
-        let (replica, followed) = (self.node.replica(), FollowedCopy::of(claim));
+    async fn status(&self, name: &DatabaseName, claim: &ClaimRequest, deadline: Instant) -> CopyStatus {
+        let (replica, noted) = (self.node.replica(), NotedCopy::of(claim));
         // A new file does not wait for the other machines.
-        let may_be_known = followed.is_some() || restored.is_some() || replica.database(name).is_some();
+        let may_be_known = noted.is_some() || replica.database(name).is_some();
         let view = if may_be_known && (self.is_current)().await { replica.database(name) } else { None };
         let destinations = with_key(&self.node.destinations().list(), claim.key);
-        let judge = async |followed: FollowedCopy<'_>| {
-            time::timeout_at(deadline, followed.status(&destinations, name)).await.unwrap_or(CopyStatus::Unknown)
+        let judge = async |noted: NotedCopy<'_>| {
+            time::timeout_at(deadline, noted.status(&destinations, name)).await.unwrap_or(CopyStatus::Unknown)
         };
-        match (view, followed, restored) {
-            (Some(view), Some(followed), _) if view.lost_txid().is_some() => match judge(followed).await {
+        match (view, noted) {
+            (Some(view), Some(noted)) if view.lost_txid().is_some() => match judge(noted).await {
                 CopyStatus::Current => status_in(replica, name, view, claim),
                 status => status,
             },
-            (Some(view), ..) if view.head.txid > 0 => status_in(replica, name, view, claim),
-            (Some(view), ..) if is_same_place(&view, claim) => CopyStatus::Current,
-            (_, Some(followed), _) => judge(followed).await,
-            (.., Some(state)) if has_gone_on(&destinations, name, state, deadline).await => {
-                CopyStatus::Superseded(String::new())
-            }
+            (Some(view), _) if view.head.txid > 0 => status_in(replica, name, view, claim),
+            (Some(view), _) if is_same_place(&view, claim) => CopyStatus::Current,
+            (_, Some(noted)) => judge(noted).await,
             _ => CopyStatus::Current,
         }
     }
@@ -198,7 +189,7 @@ pub(super) async fn wait_for_claims(databases: &Databases, names: &[DatabaseName
 /// What the cluster would say to this claim.
 fn status_in(replica: &Replica, name: &DatabaseName, view: DatabaseView, claim: &ClaimRequest) -> CopyStatus {
     // The application has moved away from such a file, even if it has not written anything since.
-    let is_left_behind = FollowedCopy::of(claim).is_some() && claim.moved.is_none() && !is_same_place(&view, claim);
+    let is_left_behind = claim.followed_in().is_some() && claim.moved.is_none() && !is_same_place(&view, claim);
     let [checksum, reached] = [claim.checksum, claim.reached].map(|proof| proof.filter(|_| !is_left_behind));
     let claim = ClaimRequest { checksum, reached, ..claim.clone() };
     if may_follow(replica, name, &view, &claim, false) {

@@ -11,7 +11,7 @@ use seawall_host::time::Instant;
 use seawall_proto::cluster_uuid;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::v1::{ClaimRequest, Head, State};
-use seawall_server::fanout::{CopyStatus, FollowedCopy, has_gone_on, newer_copy};
+use seawall_server::fanout::{CopyStatus, NotedCopy, has_gone_on, newer_copy};
 use seawall_server::node::Node;
 
 use super::error::CommandError;
@@ -72,7 +72,7 @@ async fn outrun_by_twin<'a>(node: &Node, names: &'a [DatabaseName]) -> Option<(&
         }
         let noted = Some(State { lineage, ..State::default() });
         let claim = ClaimRequest { file: view.file, noted, agent_label: view.agent_label, ..ClaimRequest::default() };
-        match FollowedCopy::of(&claim)?.with_origin(&view.origin).status(destinations, name).await {
+        match NotedCopy::of(&claim)?.with_origin(&view.origin).status(destinations, name).await {
             CopyStatus::Superseded(label) if !label.starts_with(here) => Some((name, label)),
             _ => None,
         }

@@ -201,11 +201,8 @@ async fn start(
         }
         known_by_content = restore_missing(config, &node, identities, &claim.new_lineage).await?;
     }
-    // Nobody else can ship to a single machine: an agent that it still knows is the previous one, which has died.
-    // Among several, the one that runs the application ships, provided that its copy continues the newest state.
-    let take_over = is_alone || has_application || claim.take_over;
     let placement = if is_alone { Placement::SingleMachine } else { Placement::AmongMachines };
-    let agent = RunningAgent::start(config.agent.clone(), take_over, &claim.new_lineage, placement).await?;
+    let agent = RunningAgent::start(config.agent.clone(), claim, placement, has_application).await?;
     wait_for_claims(agent.databases(), &known_by_content).await?;
     Ok((node, agent))
 }

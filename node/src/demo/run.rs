@@ -126,6 +126,7 @@ async fn demonstrate(directory: &Path, seconds: u64, say: &(dyn Fn(&str) + Send 
         sizes: AgentSizes::default(),
         credentials: None,
         placement: Placement::Apart,
+        trusts_restores: false,
     })
     .await?;
     let handle = agent.databases().get(&name).expect("it was configured");

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::cluster_recovery::{SEED, compare, first_node_behind, recover, refused, says};
-use crate::copies::assert_refused;
+use crate::support::copies::assert_refused;
 use crate::support::{Cluster, application, stdout, wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(120);

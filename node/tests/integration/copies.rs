@@ -1,8 +1,7 @@
 //! Which copy of a database the cluster follows if there are several. With real processes.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::time::Duration;
 
 use prost::Message;
@@ -10,57 +9,13 @@ use seawall_host::local;
 use seawall_proto::FILE_NOTE;
 use seawall_proto::v1::FileNote;
 
-use crate::lineages::{SEED, compare};
 use crate::support::application::{self, Contents};
+use crate::support::copies::{
+    SEED, assert_refused, compare, duplicate, mount, note_of, restore_after_a_blind_start, ship, stopped,
+};
 use crate::support::{Cluster, seawall, stdout, wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
-
-/// A single node that has a database with some commits, whose agent has stopped cleanly.
-pub fn stopped() -> (Cluster, PathBuf) {
-    let mut cluster = Cluster::new(1, "");
-    let database = cluster.ship();
-    application::write(&database, SEED, Some(5));
-    cluster.sync_until_done("app", "all", TIMEOUT);
-    cluster.take_agent().terminate(TIMEOUT);
-    (cluster, database)
-}
-
-/// Copies a database with its note. A file at `copy` keeps its inode.
-pub fn duplicate(original: &Path, copy: PathBuf) -> PathBuf {
-    let wal = |database: &Path| PathBuf::from(format!("{}-wal", database.display()));
-    if wal(original).exists() {
-        fs::copy(wal(original), wal(&copy)).unwrap();
-    }
-    stdout(&Command::new("cp").args(["-a", "--no-preserve=links"]).args([original, &copy]).output().unwrap());
-    copy
-}
-
-pub fn note_of(database: &Path) -> FileNote {
-    FileNote::from_attribute(local::attribute(database, FILE_NOTE))
-}
-
-/// Starts the agent with `database` after some more commits, and checks that the cluster follows it.
-pub fn ship(cluster: &mut Cluster, database: &Path, commits: i64) {
-    application::write(database, SEED, Some(commits));
-    cluster.move_database(database.to_owned());
-    cluster.start_agent();
-    cluster.sync_until_done("app", "all", TIMEOUT);
-    compare(cluster, database);
-}
-
-/// Returns the reason.
-pub fn assert_refused(cluster: &mut Cluster, database: &Path) -> String {
-    cluster.move_database(database.to_owned());
-    cluster.start_agent();
-    let mut error = String::new();
-    wait_for("the refusal", TIMEOUT, || {
-        error = cluster.sync("app", "quorum", "1s").unwrap_err();
-        error.contains("is not shipped")
-    });
-    cluster.take_agent().kill();
-    error
-}
 
 #[test]
 fn the_old_copy_of_a_host_that_comes_back_is_refused_until_somebody_chooses_it() {
@@ -131,26 +86,6 @@ fn a_duplicate_is_refused_once_the_original_has_gone_on_even_if_every_node_is_lo
     ship(&mut cluster, &fresh, 5);
 }
 
-/// Loses the cluster, and begins another with `database` while the directory of the destination "one" is not mounted,
-/// and "two" is empty. Returns what a restore from "one" does after it is back.
-fn restore_after_a_blind_start(cluster: &mut Cluster, database: &Path) -> Result<PathBuf, String> {
-    cluster.lose_nodes();
-    fs::create_dir(cluster.path("away")).unwrap();
-    for name in ["one", "two"] {
-        fs::rename(cluster.path(name), cluster.path(&format!("away/{name}"))).unwrap();
-    }
-    cluster.replace_destination("/one\"", "/mount/point/one\"");
-    application::write(database, SEED, Some(3));
-    cluster.move_database(database.to_owned());
-    cluster.start_nodes();
-    cluster.start_agent();
-    cluster.sync_until_done("app", "quorum", TIMEOUT);
-    fs::create_dir(cluster.path("mount")).unwrap();
-    fs::rename(cluster.path("away"), cluster.path("mount/point")).unwrap();
-    cluster.sync_until_done("app", "all", TIMEOUT);
-    cluster.restore(&format!("file://{}/app", cluster.path("mount/point/one").display()), &[])
-}
-
 #[test]
 fn an_old_copy_that_was_followed_while_a_destination_was_away_is_a_fork_there() {
     for is_left_behind in [false, true] {
@@ -194,16 +129,6 @@ fn after_a_loss_a_salvaged_duplicate_is_followed_but_not_one_with_an_earlier_sta
     application::write(&original, SEED, Some(5));
     let salvaged = duplicate(&original, cluster.path("salvaged.db"));
     ship(&mut cluster, &salvaged, 5);
-}
-
-/// Turns the file at `original` into one on a disk in another machine: it keeps its inode, but has another path, and
-/// the content and the note of `snapshot`.
-pub fn mount(original: &Path, snapshot: &Path, name: &str) -> PathBuf {
-    let mounted = original.with_file_name(name);
-    fs::hard_link(original, &mounted).unwrap();
-    let mounted = duplicate(snapshot, mounted);
-    assert_eq!(note_of(&mounted).inode, local::stat(&mounted).unwrap().unwrap().identity.inode);
-    mounted
 }
 
 /// Waits until the note of `database` has the newest state, and no more.
@@ -286,21 +211,6 @@ fn a_disk_that_moves_after_a_power_cut_is_followed_only_if_it_has_the_last_commi
     let restored = cluster.restore(&format!("seawall://{}/app", cluster.addresses()), &[]).unwrap();
     let count = rusqlite::Connection::open(restored).unwrap().query_row("SELECT count(*) FROM t", [], |row| row.get(0));
     assert_eq!(count, Ok(2));
-}
-
-#[test]
-fn a_restored_file_is_out_of_date_once_the_history_has_gone_on() {
-    let (mut cluster, original) = stopped();
-    let standby = duplicate(&original, cluster.path("standby.db"));
-    let (output, source) = (standby.display().to_string(), format!("seawall://{}/app", cluster.addresses()));
-    stdout(&seawall(["restore", "--force", "-o", &output, &source]));
-    ship(&mut cluster, &original, 5);
-    cluster.take_agent().terminate(TIMEOUT);
-    assert_refused(&mut cluster, &standby);
-
-    // Whoever asks for an earlier state means it.
-    stdout(&seawall(["restore", "--force", "--txid", "1", "-o", &output, &source]));
-    ship(&mut cluster, &standby, 1);
 }
 
 #[test]

@@ -9,8 +9,7 @@ use seawall_host::local;
 use seawall_proto::FILE_NOTE;
 use seawall_proto::v1::FileNote;
 
-use crate::copies::{duplicate, mount, note_of};
-use crate::lineages::SEED;
+use crate::support::copies::{SEED, duplicate, mount, note_of};
 use crate::support::{application, may_unshare, seawall_in, stdout};
 
 /// Makes `file` the database `app` of the machine in `directory`.

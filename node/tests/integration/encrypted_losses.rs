@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use seawall_node::destination::{Destination, FileDestination, ListedObject};
 
-use crate::lineages::SEED;
 use crate::support::application::{self, Contents};
+use crate::support::copies::SEED;
 use crate::support::encryption::{IDENTITY, RECIPIENT};
 use crate::support::{Cluster, seawall, stdout, wait_for};
 

@@ -1,7 +1,6 @@
 //! Which history of a database continues after the loss of a cluster, or next to another one. With real processes.
 
 use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use prost::Message;
@@ -9,23 +8,12 @@ use seawall_host::local;
 use seawall_proto::FILE_NOTE;
 use seawall_proto::v1::FileNote;
 
-use crate::copies::{duplicate, note_of, ship, stopped};
 use crate::support::application::{self, Contents};
+use crate::support::copies::{SEED, compare, duplicate, note_of, ship, stopped};
 use crate::support::encryption::IDENTITY;
 use crate::support::{Cluster, seawall, stdout, wait_for};
 
-pub const SEED: u64 = 31;
 const TIMEOUT: Duration = Duration::from_secs(120);
-
-/// Checks that the cluster's destinations restore exactly what the application has.
-pub fn compare(cluster: &Cluster, database: &Path) {
-    let commits = application::read_commits(database);
-    for destination in ["one", "two"] {
-        let source = format!("file://{}/app", cluster.path(destination).display());
-        let restored = Contents::read(&cluster.restore(&source, &[]).unwrap()).unwrap();
-        restored.assert_equals(&Contents::after(SEED, commits), &source);
-    }
-}
 
 #[test]
 fn a_new_cluster_continues_at_the_same_destinations() {

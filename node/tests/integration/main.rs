@@ -55,6 +55,7 @@ mod restore_from_cluster;
 #[cfg(feature = "remote")]
 mod restore_memory;
 mod restore_sources;
+mod restored_copies;
 mod security_limits;
 mod security_revocation;
 mod security_tls;

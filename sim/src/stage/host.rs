@@ -90,6 +90,7 @@ impl Host {
             sizes,
             credentials: None,
             placement: Placement::Apart,
+            trusts_restores: false,
         };
         let sources = self.application.sources().to_vec();
         // The handles of the previous agent are no longer valid.

@@ -61,6 +61,7 @@ impl Stage {
             sizes: self.configuration.agent_sizes.clone(),
             credentials: None,
             placement: Placement::Apart,
+            trusts_restores: false,
         });
     }
 

@@ -34,6 +34,7 @@ impl Driver {
             take_over: self.take_over,
             ..file.claim()
         };
+        request.is_restored_as_newest &= !self.config.trusts_restores;
         loop {
             request.is_superseded = self.superseded == Some(file);
             let problem = match self.cluster.claim(&request).await {

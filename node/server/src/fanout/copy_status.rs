@@ -35,13 +35,14 @@ pub enum CopyStatus {
     Unknown,
 }
 
-/// A file that a cluster has followed.
+/// A file whose note says where it stands in a history: a cluster has followed it, or it was restored as the newest
+/// state.
 #[derive(Clone, Copy, Debug)]
-pub struct FollowedCopy<'a> {
-    /// Its number.
+pub struct NotedCopy<'a> {
+    /// Its number. A restored file only has that of the one that it has replaced, if any.
     copy: u64,
-    /// The lineage in which it was followed last.
-    pub(crate) lineage: Lineage,
+    /// The lineage in which it was followed last, or from which it was restored.
+    lineage: Lineage,
     claim: &'a v1::ClaimRequest,
     /// That of its lineage, if it is known without a destination.
     origin: Option<&'a v1::Origin>,
@@ -57,13 +58,12 @@ struct Answer<'a> {
     continued_by: Option<String>,
 }
 
-impl<'a> FollowedCopy<'a> {
-    /// The copy that `claim` is about; `None` if no cluster has followed it, or if something was restored to it since. A
-    /// restore notes its txid, and keeps the number of the file that it replaces.
+impl<'a> NotedCopy<'a> {
+    /// The copy that `claim` is about; `None` if it has no note, or if somebody has restored an earlier state to it.
     pub fn of(claim: &'a v1::ClaimRequest) -> Option<Self> {
-        let copy = claim.file?.copy;
-        let state = claim.noted.filter(|state| state.txid == 0 && copy != 0)?;
-        Some(Self { copy, lineage: Lineage(state.lineage), claim, origin: None })
+        let restored = claim.noted.filter(|_| claim.is_restored_as_newest && !mutant("restored-file-trusted"));
+        let lineage = claim.followed_in().or(restored.map(|state| Lineage(state.lineage)))?;
+        Some(Self { copy: claim.file?.copy, lineage, claim, origin: None })
     }
 
     /// The same, if its lineage is known to have this `origin`.
@@ -76,7 +76,8 @@ impl<'a> FollowedCopy<'a> {
     pub(crate) fn provenance(self) -> v1::Provenance {
         let v1::ClaimRequest { moved, checksum, new_lineage: is_chosen, .. } = *self.claim;
         let last_state = self.claim.last_state.as_ref().map(|state| v1::Head { wal: None, ..*state });
-        v1::Provenance { lineage: self.lineage.0, copy: self.copy, moved, last_state, checksum, is_chosen }
+        let (lineage, is_restored) = (self.lineage.0, self.claim.is_restored_as_newest);
+        v1::Provenance { lineage, copy: self.copy, moved, last_state, checksum, is_chosen, is_restored }
     }
 
     /// Asks `destinations` about it. This takes eight seconds at most.
@@ -95,7 +96,7 @@ impl<'a> FollowedCopy<'a> {
         let visible: Vec<&Visible> = answers.iter().filter_map(|answer| answer.visible.as_ref()).collect();
         let origin = self.origin.or_else(|| visible.iter().find_map(|it| it.listing.origins.get(&self.lineage)));
         let last = handovers.iter().max();
-        if !Handover::is_given_up(&handovers, self.copy) {
+        if self.claim.is_restored_as_newest || !Handover::is_given_up(&handovers, self.copy) {
             let may_be_behind = may_be_behind(&self.provenance(), last, origin);
             if !(may_be_behind && self.is_behind(&visible, deadline + STATE_TIMEOUT).await) {
                 return if visible.len() == answers.len() { CopyStatus::Current } else { CopyStatus::Unknown };
@@ -147,7 +148,9 @@ impl<'a> FollowedCopy<'a> {
         }
         let origin = listing.origins.get(&newest).filter(|origin| origin.copy != 0)?;
         let is_here = origin.agent_label == shown_label(&self.claim.agent_label) && self.claim.moved.is_none();
-        let is_other = origin.copy != self.copy || !is_here && !mutant("duplicate-followed-after-loss");
+        let is_other = self.claim.is_restored_as_newest
+            || origin.copy != self.copy
+            || !is_here && !mutant("duplicate-followed-after-loss");
         // The origins in between may be unreadable, but only a lineage of the same descent has this copy's key.
         let is_later = listing.line_of(newest).contains(&self.lineage) || visible.is_encrypted && newest > self.lineage;
         let has_fork = async || time::timeout_at(deadline, visible.has_fork()).await.unwrap_or(false);
@@ -156,7 +159,7 @@ impl<'a> FollowedCopy<'a> {
 }
 
 /// The last state that `file` is known to share with a destination, if that has a later one of its lineage. This is the
-/// judgement of [`FollowedCopy::status`], for a destination that answers after the claim.
+/// judgement of [`NotedCopy::status`], for a destination that answers after the claim.
 ///
 /// # Errors
 /// The destination cannot be listed.

@@ -44,7 +44,7 @@ mod uploader_context;
 mod visible;
 
 pub(crate) use copy_status::shown_label;
-pub use copy_status::{CopyStatus, FollowedCopy};
+pub use copy_status::{CopyStatus, NotedCopy};
 pub use destinations::Destinations;
 pub use image_source::{ImageSource, Merged, PageHashes};
 pub use inherited::Inherited;

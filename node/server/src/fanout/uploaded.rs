@@ -16,6 +16,7 @@ pub(super) fn may_be_behind(file: &Provenance, last: Option<&Handover>, origin: 
     // A copy that was followed without a commit has its own number and place, but no destination has heard of it.
     let uploaded_from = last.map(|last| last.to).or(origin.map(|origin| origin.copy)).filter(|copy| *copy != 0);
     file.moved.is_some()
+        || file.is_restored
         || uploaded_from.is_some_and(|copy| copy != file.copy) && !mutant("idle-clone-followed-after-loss")
 }
 
@@ -57,6 +58,9 @@ impl Uploaded {
         let checksum = file.checksum.map(Checksum);
         if checksum == Some(self.newest) {
             false
+        } else if let Some(restored) = file.last_state.as_ref().filter(|_| file.is_restored) {
+            // Empty transactions change nothing.
+            Txid(restored.txid) < self.last && Checksum(restored.checksum) != self.newest
         } else if let Some(moved) = file.moved.filter(|moved| moved.is_duplicate && moved.stopped_at > 0) {
             Txid(moved.stopped_at) < self.last
         } else {
@@ -126,6 +130,18 @@ mod tests {
         };
         assert!(is_ahead(0, 8) && !is_ahead(0, 9));
         assert!(is_ahead(9, 8), "the power failed right after a clean stop");
+    }
+
+    #[test]
+    fn a_restored_file_is_behind_once_the_content_has_changed() {
+        let is_ahead = |txid, checksum| {
+            let last_state = Some(Head { txid, checksum, ..Head::default() });
+            let file = Provenance { last_state, checksum: Some(99), is_restored: true, ..Provenance::default() };
+            uploaded(&[5, 9], Some(900)).is_ahead_of(&file)
+        };
+        assert!(is_ahead(8, 8) && !is_ahead(9, 9));
+        assert!(!is_ahead(8, 9), "only an empty transaction follows");
+        assert!(!is_ahead(10, 10), "it was restored from a node");
     }
 
     #[test]

@@ -15,13 +15,14 @@ pub async fn is_known(path: &Path) -> bool {
     read_note(path).await.copy != 0
 }
 
-/// Notes in the file at `path` which state it has. It keeps its key.
+/// Notes in the file at `path` which state it has, and whether that `is_newest` as far as anybody knows. It keeps its
+/// key.
 ///
 /// # Errors
 /// The file system has no attributes, or the file must not be changed.
-pub async fn note(path: &Path, state: Position) -> io::Result<()> {
-    let key = read_note(path).await.key;
-    write_note(path, FileNote { state: Some(noted(state)), key, ..FileNote::default() }).await
+pub async fn note(path: &Path, state: Position, is_newest: bool) -> io::Result<()> {
+    let kept = FileNote { key: read_note(path).await.key, ..FileNote::default() };
+    write_note(path, note_after(kept, state, is_newest, false)).await
 }
 
 pub(super) async fn read_note(path: &Path) -> FileNote {
@@ -34,17 +35,14 @@ pub(super) async fn read_note(path: &Path) -> FileNote {
 /// If it `is_newest`, it is like a duplicate that was made after a clean stop, and out of date after the next commit.
 /// Otherwise, somebody has chosen to do without later commits.
 pub(super) fn note_after(replaced: FileNote, restored: Position, is_newest: bool, fenced: bool) -> FileNote {
-    let state = Some(State { fenced, ..noted(restored) });
+    let Position { lineage, txid, checksum } = restored;
+    let state = Some(State { lineage: lineage.0, txid: txid.0, checksum: checksum.0, fenced });
     let note = FileNote { copy: replaced.copy, key: replaced.key, state, ..FileNote::default() };
-    if is_newest { FileNote { place: replaced.place, stopped_at: restored.txid.0, ..note } } else { note }
+    if is_newest { FileNote { place: replaced.place, stopped_at: txid.0, ..note } } else { note }
 }
 
 pub(super) async fn write_note(path: &Path, note: FileNote) -> io::Result<()> {
     let path = path.to_owned();
     let write = move || local::set_attribute(&path, FILE_NOTE, &note.encode_to_vec());
     task::blocking(write).await.map_err(io::Error::other)?
-}
-
-fn noted(Position { lineage, txid, checksum }: Position) -> State {
-    State { lineage: lineage.0, txid: txid.0, checksum: checksum.0, fenced: false }
 }

@@ -49,7 +49,7 @@ use self::receipt::{invalid, not_leader};
 pub use self::streams::Streams;
 use self::too_large::TooLarge;
 use crate::failures::Failures;
-use crate::fanout::{FanoutHandle, FollowedCopy, shown_label};
+use crate::fanout::{FanoutHandle, NotedCopy, shown_label};
 use crate::security::Caller;
 use crate::service::admission::Admission;
 use crate::service::quota::Quotas;
@@ -188,7 +188,7 @@ impl Shared {
             },
         }
         let label = shown_label(&request.agent_label);
-        let provenance = FollowedCopy::of(&request).map(FollowedCopy::provenance);
+        let provenance = NotedCopy::of(&request).map(NotedCopy::provenance);
         let claim = v1::ClaimCommand {
             database: request.database,
             agent_id: request.agent_id,

@@ -2,6 +2,7 @@
 
 pub mod application;
 mod cluster;
+pub mod copies;
 pub mod encryption;
 pub mod fanout_double;
 pub mod nodes;

@@ -195,7 +195,7 @@ impl Follower<'_> {
         let Some(copy) = &mut self.copy else { return };
         copy.close().await;
         if let Some(shown) = copy.shown() {
-            let _ = note(&self.options.output, shown.position).await;
+            let _ = note(&self.options.output, shown.position, self.options.lineage.is_none()).await;
         }
     }
 }

@@ -14,7 +14,7 @@ use tonic::Status;
 use super::Shared;
 use super::copy_rules::{is_acceptable, is_same_file, is_same_place};
 use super::last_change::last_change;
-use crate::fanout::{CopyStatus, FollowedCopy, agree_on_key, newer_copy, with_key};
+use crate::fanout::{CopyStatus, NotedCopy, agree_on_key, newer_copy, with_key};
 
 /// Records to read at a time in search of a state.
 const RECORDS_AT_A_TIME: usize = 1000;
@@ -71,13 +71,13 @@ impl Shared {
         // The right agent may have claimed the database, and been interrupted during its first transaction.
         let is_empty = view.as_ref().is_none_or(|view| {
             let is_known = is_same_file(view.file, claim.file) && is_same_place(view, claim);
-            let is_rival = FollowedCopy::of(claim).is_some() && !is_known;
+            let is_rival = NotedCopy::of(claim).is_some() && !is_known;
             view.head.txid == 0 && is_rival && !mutant("empty-lineage-open-to-old-copies")
         });
         if claim.new_lineage || mutant("old-copy-followed") || !is_empty && ahead.is_none() {
             return Ok(None);
         }
-        if let Some(copy) = FollowedCopy::of(claim).filter(|_| !mutant("handovers-ignored")) {
+        if let Some(copy) = NotedCopy::of(claim).filter(|_| !mutant("handovers-ignored")) {
             let mut destinations = with_key(&self.fanout.destinations().list(), claim.key);
             if let (Some(view), Some(ahead)) = (&view, ahead) {
                 // The others may have missed a move.

@@ -7,7 +7,7 @@ use seawall_proto::position::Txid;
 use seawall_proto::v1;
 use seawall_replica::state::DatabaseView;
 
-use crate::fanout::{FollowedCopy, shown_label};
+use crate::fanout::shown_label;
 
 /// The copy that the cluster has followed so far is acceptable, whatever happened to it. Another one must have the
 /// newest state, or must have been restored from it. After a recovery, that state may be only at a destination.
@@ -21,7 +21,7 @@ pub(super) fn is_acceptable(
     let last_change = last_change.max(ahead.unwrap_or_default());
     // The lost nodes may have followed a copy that this one has never heard of.
     let has_lost_commits = |state: &v1::Head| {
-        FollowedCopy::of(claim).is_some()
+        claim.followed_in().is_some()
             && state.lineage == view.head.lineage
             && ahead.is_some_and(|ahead| state.txid >= ahead.0)
     };
@@ -54,7 +54,7 @@ fn is_followed(view: &DatabaseView, last_change: Txid, claim: &v1::ClaimRequest,
         return true;
     }
     // Duplicates and snapshots have the number too. They do not replace an original that is still in use.
-    let is_of_earlier = FollowedCopy::of(claim).is_some_and(|copy| copy.lineage.0 != view.head.lineage);
+    let is_of_earlier = claim.followed_in().is_some_and(|lineage| lineage.0 != view.head.lineage);
     let has_rival = (is_shipping || is_of_earlier) && is_elsewhere(known, claimed);
     let is_stale = |moved: v1::Move| {
         if moved.is_duplicate {
@@ -85,7 +85,7 @@ fn move_of(view: &DatabaseView, claim: &v1::ClaimRequest) -> Option<v1::Move> {
         return None;
     }
     // The original or a snapshot of it may have moved instead, or the note may be too old to name a place.
-    let is_left_behind = !is_same_place(view, claim) && FollowedCopy::of(claim).is_some();
+    let is_left_behind = !is_same_place(view, claim) && claim.followed_in().is_some();
     let is_duplicate = known.inode != claimed.inode;
     claim.moved.or(is_left_behind.then(|| v1::Move { is_duplicate, ..v1::Move::default() }))
 }
@@ -119,6 +119,8 @@ pub(super) fn numbered(view: Option<&DatabaseView>, claim: &v1::ClaimRequest) ->
     let has_new_place = view.is_some_and(|view| !is_same_place(view, claim) && move_of(view, claim).is_some());
     let (copy, former_copy) = match view.and_then(|view| view.file) {
         _ if claimed.copy == 0 => (random::u64(), 0),
+        // The next cluster must not take it for the file that it has replaced.
+        None if claim.followed_in().is_none() => (random::u64(), claimed.copy),
         Some(known) if has_new_place || has_number(known, claimed) && is_elsewhere(known, claimed) => {
             (random::u64(), claimed.copy)
         }
@@ -132,7 +134,7 @@ pub(super) fn numbered(view: Option<&DatabaseView>, claim: &v1::ClaimRequest) ->
 /// is followed like any other. But nobody has chosen it, and the application may go on with the one that it displaces.
 pub(super) fn displaced_by(view: &DatabaseView, claim: &v1::ClaimRequest) -> u64 {
     let (Some(known), Some(claimed)) = (view.file, claim.file) else { return 0 };
-    let was_followed = FollowedCopy::of(claim).is_some();
+    let was_followed = claim.followed_in().is_some();
     if claim.take_over || claim.new_lineage || !was_followed || claimed.copy == view.displaced_copy {
         0
     } else if view.displaced_copy != 0 {
