@@ -230,6 +230,11 @@ pub const MUTANTS: &[Mutant] = &[
         "An old copy from another host does not become the newest state",
     ),
     mutant(
+        "restored-file-trusted",
+        "After the loss of a cluster, the next one follows a restored file although the history has gone on since.",
+        "An old copy from another host does not become the newest state",
+    ),
+    mutant(
         "duplicate-followed-after-loss",
         "After the loss of a cluster, the next one takes a file that was left behind for its duplicate, which went on.",
         "An old copy from another host does not become the newest state",
@@ -363,6 +368,11 @@ pub const MUTANTS: &[Mutant] = &[
     mutant(
         "late-destination-not-asked",
         "A cluster that began with an old copy while a destination was away claims to continue the newest state there.",
+        "A fork at a destination is always reported",
+    ),
+    mutant(
+        "unchecked-copy-trusted",
+        "A restore takes a copy from another host to have every commit of a parent that reached the destination late.",
         "A fork at a destination is always reported",
     ),
     mutant(

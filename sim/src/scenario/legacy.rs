@@ -27,7 +27,7 @@ pub(super) struct Legacy {
 }
 
 /// What the leader knows about each database.
-fn databases(stage: &Stage) -> BTreeMap<DatabaseName, DatabaseView> {
+pub(super) fn databases(stage: &Stage) -> BTreeMap<DatabaseName, DatabaseView> {
     let Some(node) = stage.cluster.leader().and_then(|index| stage.cluster.nodes()[index].node()) else {
         return BTreeMap::new();
     };

@@ -4,23 +4,21 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prost::Message;
-use seawall_host::{local, time};
-use seawall_proto::FILE_NOTE;
+use seawall_host::time;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::Lineage;
-use seawall_proto::v1::FileNote;
 use seawall_server::restore::When;
 
 use super::finale::{self, Origin};
-use super::legacy::Legacy;
+use super::legacy::{self, Legacy};
 use super::set_up::set_up_again;
+use crate::application::copying::Copying;
 use crate::application::directory::TemporaryDirectory;
 use crate::application::source::Source;
 use crate::oracles::own_lineages;
 use crate::random::Stream;
 use crate::stage::Stage;
-use crate::world;
+use crate::world::{self, Machine};
 
 /// After this time, a cluster has recorded at the destinations that it has started.
 const KNOWN: Duration = Duration::from_secs(1);
@@ -32,8 +30,27 @@ const NOTICED: Duration = Duration::from_secs(120);
 pub(super) struct Offshoot {
     /// How far its clocks are ahead.
     pub(super) ahead: Duration,
-    /// It begins with old duplicates while the destinations are away, and the first cluster commits nothing after that.
-    pub(super) is_unchecked: bool,
+    pub(super) outset: Outset,
+}
+
+/// How an offshoot begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outset {
+    /// With current files, while the first cluster keeps committing.
+    Alongside,
+    /// With such old files, while the destinations are away. The first cluster commits nothing after that.
+    DestinationsAway(Copying),
+    /// The same with old duplicates, at destinations where the first cluster's objects only appear later.
+    ParentLate,
+}
+
+impl Outset {
+    pub(super) const ALL: [Self; 4] = [
+        Self::Alongside,
+        Self::DestinationsAway(Copying::Duplicate),
+        Self::DestinationsAway(Copying::Restored),
+        Self::ParentLate,
+    ];
 }
 
 /// Plays both clusters, from the loss of the previous one to the final comparison.
@@ -48,10 +65,14 @@ pub(super) async fn live(
         Ok(both) => both,
         Err(error) => return world::current().violate("the simulator can begin two clusters", error.to_string()),
     };
-    let busy = if offshoot.is_some_and(|it| it.is_unchecked) { &both[1..] } else { &both[..] };
+    let outset = offshoot.map_or(Outset::Alongside, |it| it.outset);
+    let busy = if outset == Outset::Alongside { &both[..] } else { &both[1..] };
     for stage in busy {
         finale::heals(stage).await;
         finale::acknowledges_a_fresh_write(stage).await;
+    }
+    if outset == Outset::ParentLate {
+        finale::takes_a_fresh_write(&both[1]).await;
     }
     lost.cluster.buckets().iter().for_each(|bucket| bucket.heal());
     time::sleep(KNOWN).await;
@@ -102,18 +123,23 @@ async fn begin(
         let copy = host.application.copy(world.add_machine("other-application"), directory)?;
         if let Some(offshoot) = offshoot {
             let mut pairs = host.application.sources().iter().zip(copy.sources());
-            pairs.try_for_each(|(from, to)| copy_note(from, to, offshoot.is_unchecked))?;
+            pairs.try_for_each(|(from, to)| copy_note(from, to, offshoot.outset))?;
         }
         Ok(Arc::new(copy))
     })?;
     match offshoot {
-        Some(Offshoot { ahead, is_unchecked }) => {
+        Some(Offshoot { ahead, outset }) => {
             second.cluster.nodes().iter().for_each(|node| world.jump_clock(node.machine, true, ahead));
-            if is_unchecked {
+            if outset != Outset::Alongside {
                 finale::takes_a_fresh_write(&first).await;
-                lost.cluster.buckets().iter().for_each(|bucket| bucket.change_faults(|faults| faults.gone = true));
-            } else {
-                first.hosts.iter().for_each(|host| host.start_application());
+            }
+            let buckets = lost.cluster.buckets().iter();
+            match outset {
+                Outset::Alongside => first.hosts.iter().for_each(|host| host.start_application()),
+                Outset::DestinationsAway(_) => buckets.for_each(|it| it.change_faults(|faults| faults.gone = true)),
+                Outset::ParentLate => {
+                    buckets.for_each(|it| it.change_faults(|faults| faults.hidden = hidden_from(&second, &first)));
+                }
             }
         }
         None => start(&first, pause()).await,
@@ -132,12 +158,21 @@ async fn start(stage: &Stage, pause: Duration) {
     time::sleep(pause).await;
 }
 
-/// Gives a copy the note of its original, if that has one: all of it, or only which lineage it comes from.
-fn copy_note(original: &Source, copy: &Source, is_whole: bool) -> io::Result<()> {
-    let Some(value) = local::attribute(original.path(), FILE_NOTE) else { return Ok(()) };
-    let whole = FileNote::from_attribute(Some(value));
-    let note = if is_whole { whole } else { FileNote { state: whole.state, ..FileNote::default() } };
-    local::set_attribute(copy.path(), FILE_NOTE, &note.encode_to_vec())
+/// The prefixes of the lineages of `owner`, for each node of `viewer`.
+fn hidden_from(viewer: &Stage, owner: &Stage) -> Vec<(Machine, String)> {
+    let prefixes =
+        legacy::databases(owner).into_iter().map(|(name, view)| format!("{name}/@{}/", Lineage(view.head.lineage)));
+    prefixes.flat_map(|prefix| viewer.cluster.nodes().iter().map(move |node| (node.machine, prefix.clone()))).collect()
+}
+
+/// Gives a copy the note that it has at this `outset`, if its original has one.
+fn copy_note(original: &Source, copy: &Source, outset: Outset) -> io::Result<()> {
+    let copying = match outset {
+        Outset::Alongside => Copying::Unnumbered,
+        Outset::DestinationsAway(copying) => copying,
+        Outset::ParentLate => Copying::Duplicate,
+    };
+    copying.note(original.path(), copy.path())
 }
 
 /// Checks that a cluster reports the other one, at every destination.

@@ -20,7 +20,7 @@ use super::lost_majority;
 use super::positions::{self, PositionWatch};
 use super::retention_watch::RetentionWatch;
 use super::set_up::set_up_again;
-use super::side_by_side::{self, Offshoot};
+use super::side_by_side::{self, Offshoot, Outset};
 use crate::application::copying::Copying;
 use crate::application::directory::TemporaryDirectory;
 use crate::application::source::Source;
@@ -32,7 +32,7 @@ use crate::world;
 /// The share of runs in which two clusters follow the last one at the same time, instead of a single one.
 const SIDE_BY_SIDE: f64 = 0.3;
 /// The share of these in which the second continues the first, which goes on too.
-const OFFSHOOT: f64 = 0.5;
+const OFFSHOOT: f64 = 0.7;
 /// The share of the other runs in which the last cluster loses its majority, and is recovered from one node.
 const RECOVERED: f64 = 0.6;
 /// How far the clocks of a cluster are from those of the one before it, at most.
@@ -90,14 +90,11 @@ pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
                 let is_offshoot = random.chance(OFFSHOOT);
                 is_offshoot.then(|| Offshoot {
                     ahead: random.duration(Duration::ZERO..MAX_SKEW),
-                    is_unchecked: random.chance(0.5),
+                    outset: Outset::ALL[random.index(Outset::ALL.len())],
                 })
             });
-            if let Some(Offshoot { ahead, is_unchecked }) = offshoot {
-                first.fault_counts.note("offshoot-with-clocks-ahead", || format!("by {ahead:?}"));
-                if is_unchecked {
-                    first.fault_counts.note("offshoot-while-destinations-are-away", String::new);
-                }
+            if let Some(Offshoot { ahead, outset }) = offshoot {
+                first.fault_counts.note("offshoot-with-clocks-ahead", || format!("by {ahead:?}, {outset:?}"));
             }
             return side_by_side::live(stage, legacy, directory, offshoot).await;
         }
@@ -128,11 +125,11 @@ fn leave_a_copy_behind(stage: &Stage, keeps_number: bool) -> Option<(&Host, Data
     must_work(noted).map(|()| (host, old))
 }
 
-/// Sometimes gives another host an old snapshot of a database that stays where it is.
+/// Sometimes gives another host an old snapshot or restore of a database that stays where it is.
 fn snapshot(stage: &Stage) -> Option<DatabaseConfig> {
     let (host, source) = any_source(stage)?;
-    let was_tried = world::current().draw(Stream::Faults, |random| random.chance(0.5));
-    copy_of(stage, host, source, if was_tried { Copying::IdleClone } else { Copying::OldSnapshot })
+    let ways = [Copying::IdleClone, Copying::OldSnapshot, Copying::Restored];
+    copy_of(stage, host, source, world::current().draw(Stream::Faults, |random| ways[random.index(ways.len())]))
 }
 
 /// Sometimes a database with a note, if a destination will tell the truth about it.
