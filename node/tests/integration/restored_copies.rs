@@ -1,8 +1,7 @@
 //! When a restored file is out of date. With real processes.
 
-use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::support::copies::{SEED, assert_refused, duplicate, note_of, restore_after_a_blind_start, ship, stopped};
@@ -93,20 +92,28 @@ fn after_a_loss_a_restore_over_the_original_must_come_from_the_destination_that_
 }
 
 #[test]
-fn a_standby_that_has_stopped_following_is_out_of_date_after_a_loss() {
+fn a_standby_that_was_killed_is_followed_after_a_loss_only_if_it_had_the_last_commit() {
     let (mut cluster, original) = stopped();
-    let (standby, source) = (cluster.path("standby.db"), format!("file://{}/app", cluster.path("one").display()));
-    let mut command = Command::new(env!("CARGO_BIN_EXE_seawall"));
-    let log = cluster.path("follower.log");
-    command.args(["restore", "--follow", &source, "-o"]).arg(&standby).stderr(fs::File::create(&log).unwrap());
-    let follower = Process::new(command.spawn().unwrap(), "follower");
-    wait_for("the standby", TIMEOUT, || fs::read_to_string(&log).unwrap().contains("is current"));
-    follower.terminate(TIMEOUT);
+    let source = format!("file://{}/app", cluster.path("one").display());
+    let standbys = ["stale.db", "current.db"].map(|name| cluster.path(name));
+    let followers = standbys.each_ref().map(|standby| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_seawall"));
+        command.args(["restore", "--follow", &source, "-o"]).arg(standby);
+        let follower = Process::new(command.stderr(Stdio::null()).spawn().unwrap(), "follower");
+        wait_for("the standby", TIMEOUT, || note_of(standby).state.is_some());
+        follower
+    });
+    let ([stale, current], [first, second]) = (standbys, followers);
+    first.kill();
     ship(&mut cluster, &original, 5);
+    let txid = cluster.sync("app", "all", "60s").unwrap()["txid"].clone();
+    wait_for("the note", TIMEOUT, || txid == note_of(&current).stopped_at);
+    second.kill();
     cluster.take_agent().kill();
     cluster.lose_nodes();
     cluster.start_nodes();
-    assert_refused(&mut cluster, &standby);
+    assert_refused(&mut cluster, &stale);
+    ship(&mut cluster, &current, 1);
 }
 
 #[test]

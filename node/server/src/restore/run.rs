@@ -100,8 +100,7 @@ async fn carry_out(
     match published {
         Ok(restored) => {
             let is_settled = search.is_settled(restored.position);
-            // A copy that follows its source does not stay at this state.
-            let is_newest = options.when == When::Newest && options.lineage.is_none() && notes.is_none();
+            let is_newest = options.when == When::Newest && options.lineage.is_none();
             let note = note_after(replaced, restored.position, is_newest, is_settled);
             let key = search.listing.origins.get(&restored.position.lineage).and_then(|origin| origin.key);
             let _ = write_note(&options.output, FileNote { key: key.or(note.key), ..note }).await;

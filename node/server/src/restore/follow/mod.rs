@@ -7,13 +7,14 @@ mod notes;
 mod once_logger;
 
 use std::io;
+use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, Either, select};
 use seawall_host::backoff::Backoff;
 use seawall_host::time::{self, Instant};
-use seawall_host::{disk, process};
+use seawall_host::{disk, local, process, task};
 use seawall_proto::position::{Position, Txid};
 
 use self::copy::LiveCopy;
@@ -34,6 +35,8 @@ use super::target::TargetError;
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
 /// How often to log the copy's state, if it has changed.
 const LOG_INTERVAL: Duration = Duration::from_secs(600);
+/// How often the file's note is renewed, at most. Each time costs a sync.
+const NOTE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Restores a database and keeps the copy current until the program is told to stop. Others read it meanwhile.
 ///
@@ -54,8 +57,17 @@ pub fn follow<'a>(
         let notes = Notes::open(path).await?;
         let is_copy = is_there && !notes.read().await.map_err(RestoreError::Disk)?.is_empty();
         let (copy, once_logger) = (None, OnceLogger::default());
-        let mut follower =
-            Follower { source, options, interval, notes: &notes, copy, is_unfit: false, once_logger, logged: None };
+        let mut follower = Follower {
+            source,
+            options,
+            interval,
+            notes: &notes,
+            copy,
+            is_unfit: false,
+            once_logger,
+            logged: None,
+            noted: None,
+        };
         if !is_copy {
             let restored = if is_there && !options.force {
                 Err(TargetError::NoCopy(path.display().to_string()).into())
@@ -91,6 +103,8 @@ struct Follower<'a> {
     once_logger: OnceLogger,
     /// When the copy's state was last logged, and which one that was.
     logged: Option<(Instant, Position)>,
+    /// The same for the file's note.
+    noted: Option<(Instant, Position)>,
 }
 
 impl Follower<'_> {
@@ -112,7 +126,11 @@ impl Follower<'_> {
         let mut backoff = Backoff::new(RETRY.0, RETRY.1);
         loop {
             let began = Instant::now();
-            match self.catch_up().await {
+            let caught_up = self.catch_up().await;
+            if self.noted.is_none_or(|(at, _)| at.elapsed() >= NOTE_INTERVAL) {
+                self.renew_note().await;
+            }
+            match caught_up {
                 Ok(is_new) => {
                     backoff.reset();
                     self.tell();
@@ -190,12 +208,33 @@ impl Follower<'_> {
         }
     }
 
-    /// Closes the copy, which leaves a single file, and notes in it which state it has.
-    async fn end(&mut self) {
-        let Some(copy) = &mut self.copy else { return };
-        copy.close().await;
-        if let Some(shown) = copy.shown() {
-            let _ = note(&self.options.output, shown.position, self.options.lineage.is_none()).await;
+    /// Notes in the copy which state it has, so that a cluster can judge it even if this process is killed. A note never
+    /// runs ahead of the disk.
+    async fn renew_note(&mut self) {
+        let Some(Noted { position, .. }) = self.copy.as_ref().and_then(LiveCopy::shown) else { return };
+        let path = &self.options.output;
+        if self.noted.is_none_or(|(_, noted)| noted != position) && sync_wal_of(path).await.is_ok() {
+            self.noted = Some((Instant::now(), position));
+            if !is_known(path).await {
+                let _ = note(path, position, self.options.lineage.is_none()).await;
+            }
         }
     }
+
+    /// Closes the copy, which leaves a single file with its note.
+    async fn end(&mut self) {
+        self.renew_note().await;
+        self.close().await;
+    }
+}
+
+/// Puts the commits of the database at `path` on disk.
+async fn sync_wal_of(path: &Path) -> io::Result<()> {
+    let path = path.to_owned();
+    let sync = move || {
+        let mut wal = local::resolve(&path)?.into_os_string();
+        wal.push("-wal");
+        local::sync_wal(Path::new(&wal))
+    };
+    task::blocking(sync).await.map_err(io::Error::other)?
 }
