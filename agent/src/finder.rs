@@ -30,6 +30,8 @@ pub(crate) enum FileEvent {
     Found(DatabaseConfig, Option<Arc<Path>>),
     /// The file of this database is gone.
     Gone(DatabaseName),
+    /// Everything was searched, and what was found has been reported.
+    AllFound,
     /// Everything was searched as this one asked, and what was found has been reported.
     Searched(oneshot::Sender<()>),
 }
@@ -52,7 +54,7 @@ pub(crate) struct Finder {
     /// Where files that cannot be shipped are listed.
     databases: Databases,
     directories: BTreeMap<PathBuf, Watch>,
-    /// Symbolic links that the log has mentioned.
+    /// Symbolic links and special files that were seen.
     links: BTreeSet<PathBuf>,
     rings: mpsc::UnboundedSender<Ring>,
     rung: mpsc::UnboundedReceiver<Ring>,
@@ -93,6 +95,7 @@ impl Finder {
         loop {
             let roots = self.roots().await;
             self.search_all(&mut tell).await;
+            tell(FileEvent::AllFound);
             asking.drain(..).for_each(|done| tell(FileEvent::Searched(done)));
             let again = time::Instant::now() + SEARCH_EVERY;
             while asking.is_empty() && time::Instant::now() < again {
@@ -136,12 +139,12 @@ impl Finder {
     /// Checks what is at these paths, and below them.
     async fn look(&mut self, mut paths: Vec<PathBuf>, tell: &mut (impl FnMut(FileEvent) + Send)) {
         while !paths.is_empty() {
-            let looking = task::blocking(move || paths.into_iter().map(|path| (local::entry(&path), path)).collect());
-            let mut looked: Vec<(_, PathBuf)> = looking.await.unwrap_or_default();
+            let looking = task::blocking(move || paths.into_iter().map(inspect).collect());
+            let mut looked: Vec<(_, PathBuf, Option<PathBuf>)> = looking.await.unwrap_or_default();
             // Deleted files first: a renamed file may take the name of one.
-            looked.sort_by_key(|(entry, _)| !matches!(entry, Ok(Entry::Nothing)));
+            looked.sort_by_key(|(entry, ..)| !matches!(entry, Ok(Entry::Nothing)));
             let mut directories = Vec::new();
-            for (entry, path) in looked {
+            for (entry, path, target) in looked {
                 if !matches!(entry, Ok(Entry::Other)) {
                     self.links.remove(&path);
                 }
@@ -149,8 +152,10 @@ impl Finder {
                     Ok(Entry::Directory) => directories.push(path),
                     Ok(Entry::File) => self.is_there(path, tell),
                     Ok(Entry::Nothing) => self.is_gone(&path, tell),
-                    Ok(Entry::Other) => self.is_link(path, tell),
-                    Err(error) => tracing::warn!(path = %path.display(), %error, "cannot look for databases"),
+                    Ok(Entry::Other) => self.is_link(path, target.as_deref(), tell),
+                    // The task of a database that is shipped already notices this by itself.
+                    Err(_) if self.found.contains_key(&path) || !self.is_searched_for(&path) => {}
+                    Err(error) => self.refuse(path, format!("cannot look for databases there: {error}"), false),
                 }
             }
             directories.retain(|directory| self.searches.iter().any(|search| search.goes_into(directory)));
@@ -177,7 +182,8 @@ impl Finder {
                     // Another one may replace it.
                     self.directories.remove(&directory);
                     let is_missing = error.kind() == std::io::ErrorKind::NotFound;
-                    self.refuse(directory, format!("cannot search it for databases: {error}"), is_missing);
+                    let advice = if is_missing { "; create it, or correct the configuration" } else { "" };
+                    self.refuse(directory, format!("cannot search it for databases: {error}{advice}"), is_missing);
                 }
             }
         }
@@ -216,7 +222,9 @@ impl Finder {
                     self.found.insert(path, Some(database.name.clone()));
                     return tell(FileEvent::Found(database, root));
                 }
-                Some(other) => format!("`{}` is {} already", database.name, other.display()),
+                Some(other) => {
+                    format!("`{}` is {} already; rename one of the two files", database.name, other.display())
+                }
             },
             Err(error) => format!("{error}. Rename the file, or list it individually with a `name`"),
         };
@@ -224,21 +232,34 @@ impl Finder {
     }
 
     /// A symbolic link may lead anywhere, and users who may write here may not be allowed to read there. Only those
-    /// that the configuration names are followed.
-    fn is_link(&mut self, path: PathBuf, tell: &mut impl FnMut(FileEvent)) {
+    /// that the configuration names are followed. `target` is the file that this one leads to, if any.
+    fn is_link(&mut self, path: PathBuf, target: Option<&Path>, tell: &mut impl FnMut(FileEvent)) {
         let is_root = self.searches.iter().any(|search| search.directory() == path);
-        if is_root || self.found.get(&path) == Some(&None) || self.links.contains(&path) {
+        if is_root || self.found.get(&path) == Some(&None) {
             return;
         }
-        self.is_gone(&path, tell);
-        if self.searches.iter().any(|search| search.database(&path).is_some() || search.goes_into(&path)) {
-            tracing::warn!(
-                path = %path.display(),
-                "skipping a symbolic link or special file: if it leads to databases that are not found otherwise, list \
-                 it by itself"
-            );
-            self.links.insert(path);
+        if self.links.insert(path.clone()) {
+            self.is_gone(&path, tell);
+            if self.is_searched_for(&path) {
+                tracing::warn!(
+                    path = %path.display(),
+                    "skipping a symbolic link or special file: if it leads to databases that are not found otherwise, \
+                     list it by itself"
+                );
+            }
         }
+        let is_matched = |path: &Path| self.searches.iter().any(|search| search.database(path).is_some());
+        if is_matched(&path) && target.is_some_and(|target| !is_matched(target) && !self.found.contains_key(target)) {
+            let problem = "it is a symbolic link, which patterns do not follow: list it by itself";
+            self.databases.refuse(path, problem.to_owned(), false);
+        } else {
+            self.databases.forget_refused(&path);
+        }
+    }
+
+    /// Whether a database may be at `path`, or below it.
+    fn is_searched_for(&self, path: &Path) -> bool {
+        self.searches.iter().any(|search| search.database(path).is_some() || search.goes_into(path))
     }
 
     /// The file at `path` is not shipped. This is logged once.
@@ -260,6 +281,23 @@ impl Finder {
             below.iter().for_each(|file| self.is_gone(file, tell));
             self.directories.retain(|directory, _| !directory.starts_with(path));
         }
+    }
+}
+
+/// What is at `path`; for a symbolic link to a file, also where that file is. This blocks.
+fn inspect(path: PathBuf) -> (std::io::Result<Entry>, PathBuf, Option<PathBuf>) {
+    let entry = local::entry(&path);
+    let target = if matches!(entry, Ok(Entry::Other)) { linked_file(&path) } else { None };
+    (entry, path, target)
+}
+
+/// The file that `link` leads to. One in the link's own directory is named through that, which may be a link too.
+fn linked_file(link: &Path) -> Option<PathBuf> {
+    let target = local::resolve(link).ok().filter(|target| matches!(local::entry(target), Ok(Entry::File)))?;
+    let directory = link.parent()?;
+    match target.strip_prefix(local::resolve(directory).ok()?) {
+        Ok(below) => Some(directory.join(below)),
+        Err(_) => Some(target),
     }
 }
 

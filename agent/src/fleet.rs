@@ -12,12 +12,12 @@ use seawall_host::{process, time};
 use seawall_proto::database_name::DatabaseName;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use crate::capture::{SuspendedCapture, with_wal};
+use crate::capture::with_wal;
 use crate::databases::Databases;
 use crate::finder::{FileEvent, Finder, Ring};
 use crate::observe::{observe, show_at_rest};
 use crate::search::{Search, covers};
-use crate::ship::{Cluster, Driver, DriverConfig, Shared};
+use crate::ship::{Cluster, Driver, DriverConfig, RestingFile, Shared};
 use crate::{AgentSizes, DatabaseConfig, DatabaseHandle, DatabaseState, SyncError};
 
 /// How many databases are started at a time: opened, claimed and compared.
@@ -131,7 +131,7 @@ impl Fleet {
     /// Ships the `listed` databases and those that `searches` find, and no others.
     pub(crate) fn follow(&mut self, listed: Vec<DatabaseConfig>, searches: Vec<Search>) {
         self.finder = None;
-        self.databases.forget_all_refused();
+        self.databases.search_anew(searches.iter().map(|search| search.directory().to_owned()).collect());
         for database in self.databases.all() {
             if !covers(&listed, &searches, &database.name, &database.path) {
                 self.retire(&database.name, "the database is no longer in the configuration");
@@ -161,6 +161,7 @@ impl Fleet {
             path: path.clone(),
             shared: Arc::clone(&shared),
             cluster: cluster.another(),
+            added: time::Instant::now(),
         });
         let driver = DriverConfig {
             path,
@@ -209,6 +210,7 @@ impl Fleet {
             Call::Search(done) => _ = self.finder.as_ref().map(|(bell, _)| bell.send(Ring::Search(done))),
             Call::FileEvent(_, FileEvent::Searched(done)) => _ = done.send(()),
             Call::FileEvent(number, _) if number != self.finders => {}
+            Call::FileEvent(_, FileEvent::AllFound) => self.databases.searched(),
             Call::FileEvent(_, FileEvent::Found(config, root)) => {
                 if !self.members.contains_key(&config.name) {
                     tracing::info!(database = %config.name, path = %config.path.display(), "database found");
@@ -248,7 +250,7 @@ impl Fleet {
         let (shared, Some(suspended)) = (Arc::clone(driver.shared()), driver.suspended()) else {
             return self.start(driver);
         };
-        if !shared.suspend(Arc::clone(&suspended), call()) {
+        if !shared.suspend(Arc::clone(&suspended.capture), call()) {
             return self.start(driver);
         }
         let (path, wal) = with_wal(&driver.config().path);
@@ -259,7 +261,7 @@ impl Fleet {
         // Nothing reports changes from before the watch. Thousands of databases may come to rest at the same time, so
         // none waits for the check of another.
         task::spawn(async move {
-            if !task::blocking(move || suspended.is_unchanged()).await.unwrap_or(false) {
+            if !task::blocking(move || suspended.confirm_unchanged()).await.unwrap_or(false) {
                 has_changed();
             }
         });
@@ -283,7 +285,7 @@ impl Fleet {
         let part: Vec<_> = self.members.range((after, std::ops::Bound::Unbounded)).take(count).collect();
         let last = part.last().filter(|_| part.len() == count).map(|(name, _)| (*name).clone());
         let mut due = Vec::new();
-        let mut looks: Vec<(DatabaseName, Arc<SuspendedCapture>)> = Vec::new();
+        let mut looks: Vec<(DatabaseName, RestingFile)> = Vec::new();
         for (name, member) in part {
             let Member::Suspended { driver, .. } = member else { continue };
             match driver.suspended() {
@@ -293,7 +295,7 @@ impl Fleet {
         }
         self.swept = last;
         let changed = task::blocking(move || {
-            looks.retain(|(_, suspended)| !suspended.is_unchanged());
+            looks.retain(|(_, suspended)| !suspended.confirm_unchanged());
             looks
         });
         due.extend(changed.await.into_iter().flatten().map(|(name, _)| name));

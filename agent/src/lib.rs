@@ -12,7 +12,8 @@ use seawall_host::task::OwnedTask;
 use seawall_host::{local, random, task, time};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::Epoch;
-use seawall_proto::v1::ReleaseRequest;
+use seawall_proto::v1::unshipped_file::Kind;
+use seawall_proto::v1::{ReleaseRequest, UnshippedFile};
 use tokio::sync::Semaphore;
 
 pub mod capture;
@@ -28,6 +29,7 @@ mod observe;
 mod placement;
 mod problem_log;
 mod receipt;
+mod roll_call;
 mod roster;
 mod search;
 mod service;
@@ -147,6 +149,8 @@ pub struct DatabaseHandle {
     path: PathBuf,
     shared: Arc<Shared>,
     cluster: Cluster,
+    /// When the agent began to look after it.
+    added: time::Instant,
 }
 
 impl Agent {
@@ -170,7 +174,7 @@ impl Agent {
         let databases = Databases::new(roster.clone());
         let cluster = Cluster::new(roster, config.credentials, clock);
         let keeping_time = task::spawn_owned(refresh_clock(cluster.another()));
-        let attending = task::spawn_owned(attend(cluster.another(), agent_id, databases.clone()));
+        let attending = attend(cluster.another(), agent_id, databases.clone());
         let mut fleet = Fleet::new(
             Common {
                 agent_id,
@@ -183,6 +187,8 @@ impl Agent {
             databases.clone(),
         );
         fleet.follow(config.databases, config.searches);
+        // Only now does a report have every file of the configuration.
+        let attending = task::spawn_owned(attending);
         let handle = fleet.handle();
         let logging = task::spawn_owned(log_problems(databases.clone(), is_among_machines));
         let tasks = vec![keeping_time, attending, logging, task::spawn_owned(fleet.run())];
@@ -213,7 +219,7 @@ impl Agent {
         let mut leaving = self.databases.all();
         leaving.retain(|database| !covers(&listed, &searches, &database.name, &database.path));
         let drained = join_all(leaving.iter().map(|database| time::timeout(limit, database.finish()))).await;
-        for (database, _) in leaving.iter().zip(&drained).filter(|(_, outcome)| !is_over(outcome)) {
+        for (database, _) in leaving.iter().zip(&drained).filter(|(_, outcome)| outcome.is_err()) {
             tracing::warn!(database = %database.name, "the last commits were not shipped within {limit:?}");
         }
         let complete = leaving.iter().zip(&drained).filter(|(_, outcome)| matches!(outcome, Ok(Ok(_))));
@@ -223,18 +229,21 @@ impl Agent {
     }
 
     /// Captures and ships what is committed by now, for at most `limit`, then releases the databases.
-    /// False if something was left unshipped (it stays in the WAL, or is found by comparison at the next start).
-    pub fn shutdown(self, limit: Duration) -> BoxFuture<'static, bool> {
+    /// Returns the files that may have commits which the cluster lacks. The next start ships those, if it can.
+    pub fn shutdown(self, limit: Duration) -> BoxFuture<'static, Vec<UnshippedFile>> {
         Box::pin(self.end(limit))
     }
 
-    async fn end(self, limit: Duration) -> bool {
+    async fn end(self, limit: Duration) -> Vec<UnshippedFile> {
         // The application may have created one right before it ended.
-        let has_searched = time::timeout(limit, self.fleet.search()).await.is_ok();
+        self.databases.search_again();
+        _ = time::timeout(limit, self.fleet.search()).await;
         let databases = self.databases.all();
         let drained = databases.iter().map(|database| time::timeout(limit, database.finish()));
         let drained = join_all(drained).await;
-        let complete = has_searched && drained.iter().all(is_over);
+        let incomplete = databases.iter().zip(&drained).filter(|(_, outcome)| !is_complete(outcome));
+        let mut unshipped: Vec<_> = incomplete.map(|(database, _)| database.unshipped(Kind::Unprotected)).collect();
+        unshipped.extend(self.databases.unnamed_files().into_iter().filter(|file| file.kind() != Kind::Missing));
         drop(self.server);
         drop(self.tasks);
         for database in &databases {
@@ -246,7 +255,7 @@ impl Agent {
         let complete_ones: Vec<_> = complete_ones.collect();
         let noting = note_stops(complete_ones.iter().map(|(database, _)| database));
         _ = join(noting, time::timeout(RELEASE_TIMEOUT, release(self.id, complete_ones))).await;
-        complete
+        unshipped
     }
 }
 
@@ -267,9 +276,9 @@ fn note_stops<'a>(databases: impl Iterator<Item = &'a DatabaseHandle>) -> BoxFut
     })
 }
 
-/// Whether nothing is left to ship, or another agent ships it. A database whose file was deleted is stopped meanwhile.
-fn is_over(outcome: &Result<Result<Bytes, SyncError>, time::Elapsed>) -> bool {
-    matches!(outcome, Ok(Ok(_) | Err(SyncError::Fenced | SyncError::Stopped)))
+/// Whether nothing is left to ship. A database whose file was deleted is stopped meanwhile.
+fn is_complete(outcome: &Result<Result<Bytes, SyncError>, time::Elapsed>) -> bool {
+    matches!(outcome, Ok(Ok(_) | Err(SyncError::Stopped)))
 }
 
 /// Tells the cluster that these databases are shipped completely and no longer have an agent. Each comes with the uuid
@@ -345,6 +354,12 @@ impl DatabaseHandle {
         answer.await.unwrap_or(Err(SyncError::Stopped))
     }
 
+    /// Describes the file as one whose commits are not acknowledged.
+    fn unshipped(&self, kind: Kind) -> UnshippedFile {
+        let (file, name, problem) = (label_of(&self.path), self.name.to_string(), self.status().explain(&self.name));
+        UnshippedFile { file, name, problem, kind: kind.into(), waited_ms: 0 }
+    }
+
     /// Whether the agent never claimed it.
     fn is_unclaimed(&self) -> bool {
         self.status().epoch == Epoch::default()
@@ -359,7 +374,7 @@ impl DatabaseHandle {
     /// cluster.
     async fn finish(&self) -> Result<Bytes, SyncError> {
         let path = self.path.clone();
-        let is_missing = task::blocking(move || matches!(local::stat(&path), Ok(None)));
+        let is_missing = task::blocking(move || local::stat(&path).is_ok_and(|file| file.is_none_or(|it| it.len == 0)));
         if self.is_unclaimed() && is_missing.await.unwrap_or(false) {
             return Ok(Bytes::new());
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Epoch, Position, Txid};
 
 /// What the agent is doing with a database.
@@ -60,21 +61,49 @@ pub struct DatabaseStatus {
     pub warnings: Vec<String>,
 }
 
+impl DatabaseState {
+    /// What this state means for the application's commits. There is no catch-all here: a new state has to say it.
+    pub(crate) const fn protection(self) -> Protection {
+        match self {
+            Self::Opening | Self::Claiming | Self::Resyncing | Self::Live | Self::Waiting => Protection::Shipped,
+            Self::Missing => Protection::Missing,
+            Self::Unusable | Self::Refused | Self::Fenced | Self::Stopped => Protection::Unprotected,
+        }
+    }
+}
+
+/// What becomes of the commits to a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Protection {
+    /// The agent ships them, or is about to. Only a confirmation shows that they arrive.
+    Shipped,
+    /// There is no file, so there are no commits here.
+    Missing,
+    /// They do not reach the cluster until somebody acts.
+    Unprotected,
+}
+
 impl DatabaseStatus {
-    /// Why commits of the database currently do not reach the cluster, for people; `None` if they do.
-    pub fn problem(&self) -> Option<String> {
-        let state = match self.state {
-            DatabaseState::Live => return None,
-            DatabaseState::Opening => "is being opened",
-            DatabaseState::Missing => "does not exist",
-            DatabaseState::Unusable => "cannot be used",
-            DatabaseState::Claiming => "is not claimed yet",
-            DatabaseState::Refused => "is not the copy that the cluster follows",
-            DatabaseState::Resyncing => "is being compared with the cluster's copy",
-            DatabaseState::Waiting => "is waiting for the cluster",
-            DatabaseState::Fenced => "was taken over by another agent",
-            DatabaseState::Stopped => "is no longer shipped",
-        };
-        Some(self.last_error.as_ref().map_or_else(|| state.to_owned(), |error| format!("{state}: {error}")))
+    /// Why commits of the database `name` are not acknowledged yet, and what to do, for people.
+    pub(crate) fn explain(&self, name: &DatabaseName) -> String {
+        let error = self.last_error.as_deref();
+        match self.state {
+            DatabaseState::Opening => error.unwrap_or("it is being opened").to_owned(),
+            DatabaseState::Missing => {
+                "no machine has this database: create the file, or correct its path in the configuration".to_owned()
+            }
+            DatabaseState::Unusable | DatabaseState::Refused => error.unwrap_or("see the log").to_owned(),
+            DatabaseState::Claiming | DatabaseState::Waiting => match error {
+                Some(error) => format!("it is waiting for the cluster: {error}"),
+                None => "it is waiting for the cluster".to_owned(),
+            },
+            DatabaseState::Resyncing => "it is being compared with the cluster's copy".to_owned(),
+            DatabaseState::Live => "its commits are on their way to the cluster".to_owned(),
+            DatabaseState::Fenced => format!(
+                "another machine has taken it over. Stop the application that uses this file. If this file is the one \
+                 to keep, stop the other machine's Seawall instead, and restart this one once with --new-lineage {name}"
+            ),
+            DatabaseState::Stopped => "it is no longer shipped".to_owned(),
+        }
     }
 }

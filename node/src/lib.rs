@@ -10,8 +10,7 @@ mod live_settings;
 mod page;
 pub mod reconfigure;
 mod reload;
-mod status;
 
 pub use seawall_destination as destination;
 pub use seawall_replica::{consensus, fold_task, membership, space, state, store};
-pub use seawall_server::{fanout, http, node, restore, security, service, verification};
+pub use seawall_server::{fanout, health, http, node, restore, security, service, verification};

@@ -31,5 +31,8 @@ pub const MAX_PART_BYTES: usize = 512 << 10;
 /// The maximum size of a gRPC message that servers and clients accept, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 4 << 20;
 
+/// How many bytes of [`v1::UnshippedFile`]s an agent may report at once.
+pub const MAX_REPORT_BYTES: usize = 64 << 10;
+
 /// The size of a frame's header in SQLite's WAL, in bytes. A WAL position contains the header of its last frame.
 pub const FRAME_HEADER_BYTES: usize = 24;

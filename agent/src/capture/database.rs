@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use seawall_host::local::Stat;
 use seawall_host::shared_file::SharedFile;
@@ -29,9 +30,9 @@ pub(super) fn check_memory(path: &Path, pages: u32, disk_bytes: u64) -> Result<(
 }
 
 /// The database file. It may change at any time, as checkpoints copy pages into it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct DatabaseFile {
-    file: SharedFile,
+    file: Arc<SharedFile>,
     page_size: PageSize,
 }
 
@@ -63,7 +64,7 @@ impl DatabaseFile {
             bytes => bytes,
         };
         let page_size = PageSize::new(page_size).map_err(|error| damaged(&error.to_string()))?;
-        Ok(Self { file, page_size })
+        Ok(Self { file: Arc::new(file), page_size })
     }
 
     /// Refuses a file that is shorter than its header says, such as one that is still being copied. Not for a database

@@ -19,12 +19,13 @@ use super::cluster::Cluster;
 use super::config::DriverConfig;
 use super::end::{End, Suspended, end_of};
 use super::local_copy::LocalCopy;
+use super::resting_file::RestingFile;
 use super::session::{Claim, QUARANTINED, SCRUB_EVERY, Session};
 use super::shared::Shared;
 use super::source::{NO_HEAD, Source, StartFailed, position_of};
 use super::waiting::Waiting;
 use crate::SyncError;
-use crate::capture::{Capture, CaptureError, OpenError, SuspendedCapture, with_wal};
+use crate::capture::{Capture, CaptureError, OpenError, with_wal};
 use crate::status::DatabaseState;
 
 /// The pause before a database that can't be used is tried again.
@@ -90,7 +91,10 @@ impl Driver {
             }
             match end {
                 // A comparison that was due is still due.
-                End::Missing(error) => self.wait_for_file(DatabaseState::Missing, error).await,
+                End::Missing(error) => {
+                    self.shared.miss();
+                    self.wait_for_file(DatabaseState::Missing, error).await;
+                }
                 End::Unusable(error) => self.wait_for_file(DatabaseState::Unusable, error).await,
                 End::Reclaim { reason: why, error } => {
                     tracing::warn!(
@@ -141,8 +145,9 @@ impl Driver {
     }
 
     /// What a resting driver knows about the file.
-    pub(crate) fn suspended(&self) -> Option<Arc<SuspendedCapture>> {
-        self.suspended.as_ref().map(|suspended| Arc::clone(&suspended.capture))
+    pub(crate) fn suspended(&self) -> Option<RestingFile> {
+        let capture = Arc::clone(&self.suspended.as_ref()?.capture);
+        Some(RestingFile { capture, cluster: self.cluster.claimed().clone(), shared: Arc::clone(&self.shared) })
     }
 
     /// Whether a resting driver has something to do, even if the file is unchanged.

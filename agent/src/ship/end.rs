@@ -18,7 +18,7 @@ pub(super) enum End {
     Reclaim { reason: &'static str, error: String },
     /// Another agent has claimed the database.
     Fenced(String),
-    /// The cluster follows another copy of it.
+    /// The cluster follows another copy of it, or the file has changed while it was being claimed.
     OtherCopy,
     /// It was claimed in the wrong cluster.
     OtherCluster,

@@ -38,6 +38,11 @@ impl LocalCopy {
         Self { file, note, moved: note.moved_to(&whereabouts(&stat, machine, boot, label)) }
     }
 
+    /// Whether no file, or another one, is at `path` by now. This blocks.
+    pub(super) fn is_gone_from(self, path: &Path) -> bool {
+        local::stat(path).is_ok_and(|now| now.map(|now| now.identity.inode) != self.file.map(|file| file.inode))
+    }
+
     /// The part of a claim that describes the file.
     pub fn claim(self) -> ClaimRequest {
         let Self { file, note, moved } = self;

@@ -29,7 +29,7 @@ use super::cluster::{Cluster, Link};
 use super::config::DriverConfig;
 use super::end::{End, Suspended};
 use super::outbox::Outbox;
-use super::shared::Shared;
+use super::shared::{Confirmation, Shared};
 use super::source::{Source, Step};
 use super::waiting::Waiting;
 use crate::Receipt;
@@ -153,6 +153,7 @@ impl<'a> Session<'a> {
     pub(super) async fn run(mut self) -> (End, bool) {
         loop {
             if let Err(end) = self.turn().await {
+                self.shared.watch_replaced(self.source.lock().take_replaced());
                 return (self.with_comparison_due(end), self.caught_up);
             }
         }
@@ -199,7 +200,7 @@ impl<'a> Session<'a> {
         if requests.is_empty() && !due_in.is_zero() {
             return self.pause(due_in, true).await;
         }
-        self.waiting.add(requests);
+        self.waiting.add(requests, Instant::now());
         let step = self.step().await?;
         self.pace.looked(&step, Instant::now());
         self.take_in(step).await?;
@@ -208,6 +209,7 @@ impl<'a> Session<'a> {
     }
 
     async fn take_in(&mut self, step: Step) -> Result<(), End> {
+        self.shared.watch_replaced(step.replaced);
         for piece in step.pieces {
             let ends = piece.end.is_some();
             if let Some(end) = &piece.end {
@@ -352,12 +354,8 @@ impl<'a> Session<'a> {
 
     fn answer_waiting(&mut self) {
         let cluster = self.cluster.claimed().clone();
-        self.waiting.answer(&Receipt {
-            cluster,
-            position: self.head,
-            epoch: self.epoch,
-            destinations: BTreeMap::new(),
-        });
+        let receipt = Receipt { cluster, position: self.head, epoch: self.epoch, destinations: BTreeMap::new() };
+        self.waiting.answer(&receipt, |at| self.shared.confirm(Confirmation { at, cluster: receipt.cluster.clone() }));
     }
 
     fn count_bytes(&self, bytes: usize) {

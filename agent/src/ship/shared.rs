@@ -1,12 +1,15 @@
 //! What a database's task and its handles share.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
+use seawall_host::time::Instant;
 use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
 
 use super::note::NoteWriter;
-use crate::capture::SuspendedCapture;
+use crate::capture::{ReplacedFile, SuspendedCapture};
 use crate::status::{DatabaseState, DatabaseStatus};
 use crate::{Receipt, SyncError};
 
@@ -18,9 +21,23 @@ pub(crate) struct Shared {
     /// Held while the database is started; after that, others can start.
     turn: Mutex<Option<OwnedSemaphorePermit>>,
     status: Mutex<DatabaseStatus>,
+    confirmation: Mutex<Option<Confirmation>>,
+    /// Earlier files at the database's path that applications still have open.
+    replaced: Mutex<Vec<ReplacedFile>>,
+    /// When there was no file for the last time.
+    missed: Mutex<Option<Instant>>,
     requests: Mutex<Requests>,
     pub(super) requested: Notify,
     pub(crate) note: NoteWriter,
+}
+
+/// Evidence that a database is shipped: all that was committed before a moment is acknowledged.
+#[derive(Clone, Debug)]
+pub(crate) struct Confirmation {
+    /// That moment.
+    pub(crate) at: Instant,
+    /// The uuid of the cluster that has acknowledged it.
+    pub(crate) cluster: Bytes,
 }
 
 #[derive(Default)]
@@ -62,6 +79,41 @@ impl Shared {
     /// Changes the status.
     pub(crate) fn update(&self, change: impl FnOnce(&mut DatabaseStatus)) {
         change(&mut self.status.lock());
+    }
+
+    /// The newest evidence that the database is shipped; `None` before its first copy is acknowledged.
+    pub(crate) fn confirmation(&self) -> Option<Confirmation> {
+        self.confirmation.lock().clone()
+    }
+
+    /// Records evidence, unless newer evidence is known.
+    pub(crate) fn confirm(&self, confirmation: Confirmation) {
+        let mut known = self.confirmation.lock();
+        if known.as_ref().is_none_or(|known| known.at <= confirmation.at) {
+            *known = Some(confirmation);
+        }
+    }
+
+    /// Watches files that are no longer shipped, until no application has them open.
+    pub(super) fn watch_replaced(&self, files: Vec<ReplacedFile>) {
+        self.replaced.lock().extend(files);
+    }
+
+    /// For how long an application has been writing to a file that is no longer at the database's path, if it does.
+    pub(crate) fn written_elsewhere(&self) -> Option<Duration> {
+        let mut replaced = self.replaced.lock();
+        replaced.retain(ReplacedFile::is_in_use);
+        replaced.iter().filter_map(ReplacedFile::written_since).max()
+    }
+
+    /// Records that there is no file now.
+    pub(super) fn miss(&self) {
+        *self.missed.lock() = Some(Instant::now());
+    }
+
+    /// When there was no file for the last time.
+    pub(crate) fn missed(&self) -> Option<Instant> {
+        *self.missed.lock()
     }
 
     /// Asks for everything committed by now to be shipped.

@@ -14,8 +14,8 @@ use seawall_proto::v1::{Head, WalPosition};
 
 use crate::AgentSizes;
 use crate::capture::{
-    Base, Capture, CaptureError, Discontinuity, Look, Obstacle, Progress, Resumption, Resync, Sink, SuspendedCapture,
-    known_defects,
+    Base, Capture, CaptureError, Discontinuity, Look, Obstacle, Progress, ReplacedFile, Resumption, Resync, Sink,
+    SuspendedCapture, known_defects,
 };
 use crate::cluster_clock::ClusterClock;
 
@@ -107,6 +107,8 @@ pub(super) struct Step {
     pub(super) is_resyncing: bool,
     /// Why it has to be compared, if that was found just now.
     pub(super) discontinuity: Option<Discontinuity>,
+    /// Files that were replaced under an application.
+    pub(super) replaced: Vec<ReplacedFile>,
     /// The last transaction captured.
     pub(super) last: Txid,
     /// The files are changing: a commit or the end of a checkpoint is about to appear.
@@ -141,6 +143,8 @@ pub(super) struct Source {
     resync: Option<Resync>,
     /// Something was missed: the files have to be opened again.
     must_reattach: bool,
+    /// Files that were replaced under an application, until the session takes them.
+    replaced: Vec<ReplacedFile>,
     /// Why this source has detached from the database, for the next step to return.
     end: Option<CaptureError>,
     /// How often in a row a checkpoint seemed to wait for the read lock.
@@ -211,6 +215,11 @@ impl Source {
         Ok((Self::new(capture, resync, writer, step_bytes), compare_because))
     }
 
+    /// The files that were replaced under an application since the last call.
+    pub(super) fn take_replaced(&mut self) -> Vec<ReplacedFile> {
+        std::mem::take(&mut self.replaced)
+    }
+
     /// What is needed to continue later, if nobody has the database open and everything is captured.
     pub(super) fn suspend(&self) -> Option<SuspendedCapture> {
         let is_done = self.resync.is_none() && self.writer.open.is_none() && self.end.is_none() && !self.must_reattach;
@@ -235,7 +244,16 @@ impl Source {
     }
 
     fn new(capture: Capture, resync: Option<Resync>, writer: Writer, step_bytes: usize) -> Self {
-        Self { capture, resync, must_reattach: false, end: None, waited_for: 0, writer, step_bytes }
+        Self {
+            capture,
+            resync,
+            must_reattach: false,
+            replaced: Vec::new(),
+            end: None,
+            waited_for: 0,
+            writer,
+            step_bytes,
+        }
     }
 
     /// The checksum of a database that was started from [`NO_HEAD`]. It is read as if all of it had to be shipped.
@@ -291,6 +309,7 @@ impl Source {
         step.transactions = std::mem::take(&mut self.writer.transactions);
         step.last = self.writer.last;
         step.is_resyncing = self.resync.is_some();
+        step.replaced = self.take_replaced();
         Ok(step)
     }
 
@@ -356,6 +375,7 @@ impl Source {
     /// Something was missed. Compares the database with what is captured so far, which the cluster has or is about to
     /// have; false if that is unknown, because a transaction was interrupted in the middle.
     fn compare_again(&mut self) -> bool {
+        self.replaced.extend(self.capture.replaced_file());
         match &mut self.resync {
             Some(resync) => resync.start_over(),
             None if self.writer.open.is_some() || self.writer.checksum != self.capture.vector().sum() => {

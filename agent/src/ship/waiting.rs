@@ -1,5 +1,6 @@
 //! Syncs that wait for their transaction.
 
+use seawall_host::time::Instant;
 use seawall_proto::position::Txid;
 use tokio::sync::oneshot;
 
@@ -17,14 +18,22 @@ enum Target {
     Acknowledged(Txid),
 }
 
+/// A sync that waits.
+struct Request {
+    target: Target,
+    /// A moment before the look that it waits for.
+    added: Instant,
+    answer: oneshot::Sender<SyncAnswer>,
+}
+
 /// Waiting syncs. They outlive a session.
 #[derive(Default)]
-pub(super) struct Waiting(Vec<(Target, oneshot::Sender<SyncAnswer>)>);
+pub(super) struct Waiting(Vec<Request>);
 
 impl Waiting {
-    /// Adds requests; each waits for what the next look at the database finds.
-    pub(super) fn add(&mut self, requests: impl IntoIterator<Item = oneshot::Sender<SyncAnswer>>) {
-        self.0.extend(requests.into_iter().map(|request| (Target::Look, request)));
+    /// Adds requests `now`; each waits for what the next look at the database finds.
+    pub(super) fn add(&mut self, requests: impl IntoIterator<Item = oneshot::Sender<SyncAnswer>>, now: Instant) {
+        self.0.extend(requests.into_iter().map(|answer| Request { target: Target::Look, added: now, answer }));
     }
 
     /// Whether no sync is waiting.
@@ -34,7 +43,7 @@ impl Waiting {
 
     /// What an earlier session captured no longer counts: look again.
     pub(super) fn forget_targets(&mut self) {
-        self.0.iter_mut().for_each(|(target, _)| *target = Target::Look);
+        self.0.iter_mut().for_each(|request| request.target = Target::Look);
     }
 
     /// The database was checked: the syncs that waited for this need exactly what was found.
@@ -48,23 +57,25 @@ impl Waiting {
     }
 
     fn advance(&mut self, from: Target, to: Target) {
-        self.0.iter_mut().filter(|(target, _)| *target == from).for_each(|(target, _)| *target = to);
+        self.0.iter_mut().filter(|request| request.target == from).for_each(|request| request.target = to);
     }
 
-    /// Answers the syncs whose transaction this receipt acknowledges.
-    pub(super) fn answer(&mut self, receipt: &Receipt) {
+    /// Answers the syncs whose transaction this receipt acknowledges. Before each answer, `confirm` gets a moment before
+    /// which all commits are acknowledged.
+    pub(super) fn answer(&mut self, receipt: &Receipt, mut confirm: impl FnMut(Instant)) {
         let head = receipt.position.txid;
         let is_done = |target: Target| matches!(target, Target::Acknowledged(txid) if txid <= head);
-        for (_, request) in self.0.extract_if(.., |(target, _)| is_done(*target)) {
+        for request in self.0.extract_if(.., |request| is_done(request.target)) {
+            confirm(request.added);
             // The caller may be gone.
-            let _ = request.send(Ok(receipt.clone()));
+            let _ = request.answer.send(Ok(receipt.clone()));
         }
     }
 
     /// Answers all with an error.
     pub(super) fn refuse(&mut self, error: &SyncError) {
-        for (_, request) in self.0.drain(..) {
-            let _ = request.send(Err(error.clone()));
+        for request in self.0.drain(..) {
+            let _ = request.answer.send(Err(error.clone()));
         }
     }
 }
@@ -88,18 +99,20 @@ mod tests {
         let mut waiting = Waiting::default();
         let (early, mut early_answer) = oneshot::channel();
         let (late, mut late_answer) = oneshot::channel();
-        waiting.add([early]);
+        waiting.add([early], Instant::from_nanos(1));
         waiting.looked();
-        waiting.add([late]);
+        waiting.add([late], Instant::from_nanos(2));
         waiting.captured(Txid(5));
-        waiting.answer(&receipt(4));
+        waiting.answer(&receipt(4), |_| panic!("nothing is confirmed yet"));
         assert!(early_answer.try_recv().is_err());
-        waiting.answer(&receipt(5));
+        let mut confirmed = Vec::new();
+        waiting.answer(&receipt(5), |at| confirmed.push(at.as_nanos()));
+        assert_eq!(confirmed, [1]);
         assert_eq!(early_answer.try_recv().unwrap().unwrap().position.txid, Txid(5));
         assert!(late_answer.try_recv().is_err());
         waiting.looked();
         waiting.captured(Txid(7));
-        waiting.answer(&receipt(7));
+        waiting.answer(&receipt(7), drop);
         assert!(late_answer.try_recv().unwrap().is_ok());
     }
 
@@ -107,11 +120,11 @@ mod tests {
     fn what_an_earlier_session_captured_does_not_count() {
         let mut waiting = Waiting::default();
         let (request, mut answer) = oneshot::channel();
-        waiting.add([request]);
+        waiting.add([request], Instant::from_nanos(1));
         waiting.looked();
         waiting.captured(Txid(5));
         waiting.forget_targets();
-        waiting.answer(&receipt(9));
+        waiting.answer(&receipt(9), |_| panic!("nothing is confirmed yet"));
         assert!(answer.try_recv().is_err());
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use seawall_host::local::Stat;
 use seawall_host::shared_file::SharedFile;
@@ -10,9 +11,9 @@ use seawall_proto::position::PageSize;
 use super::format::{FRAME_HEADER_BYTES, FrameHeader, HEADER_BYTES, InvalidHeader, WalHeader, frame_offset};
 
 /// A WAL, open for reading. It can still be read after SQLite has deleted it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct WalFile {
-    file: SharedFile,
+    file: Arc<SharedFile>,
 }
 
 impl WalFile {
@@ -21,7 +22,7 @@ impl WalFile {
     /// # Errors
     /// Whatever `open` gives.
     pub fn open(path: &Path) -> io::Result<Self> {
-        Ok(Self { file: SharedFile::open(path)? })
+        Ok(Self { file: Arc::new(SharedFile::open(path)?) })
     }
 
     /// What the file is now.

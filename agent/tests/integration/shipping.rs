@@ -120,7 +120,7 @@ async fn ships_every_transaction_and_syncs() {
         "import sqlite3,sys\nc=sqlite3.connect(sys.argv[1])\nc.execute('UPDATE t SET n=-2 WHERE id=8')\nc.commit()",
         &[path.to_str().unwrap()],
     );
-    assert!(agent.shutdown(TIMEOUT).await);
+    assert_eq!(agent.shutdown(TIMEOUT).await, []);
     fake.with(|state| assert_eq!(state.head.txid, 103));
     assert_equal(&fake, &path);
 }
@@ -128,7 +128,7 @@ async fn ships_every_transaction_and_syncs() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sync_does_not_wait_for_what_is_committed_after_it() {
     let Shipping { directory: _directory, path, app, fake, agent: first } = Shipping::start(1, 200, 300).await;
-    assert!(first.shutdown(TIMEOUT).await);
+    assert_eq!(first.shutdown(TIMEOUT).await, []);
     // Every transaction takes several steps, so there is always more to capture.
     let sizes = AgentSizes { step_bytes: 16 << 10, ..AgentSizes::default() };
     let agent = Agent::start(AgentConfig { sizes, ..config(&fake, &path, false) }).await.unwrap();

@@ -28,7 +28,7 @@ use tonic::service::Routes;
 use crate::config::NodeConfig;
 use crate::fanout::{Destinations, Fanout, FanoutOptions, Successor, place_of};
 use crate::gauges::Gauges;
-use crate::http::{self, MakePages, Metrics};
+use crate::http::{self, Endpoints, MakePages, Metrics, RecentHealth};
 use crate::readiness::ReplicaReadiness;
 use crate::security::{self, Access, OpenedSecurity, SecurityError};
 use crate::service::admission::{Admission, IN_FLIGHT};
@@ -321,8 +321,14 @@ impl Node {
                     let status = Routes::new(cluster.serve());
                     make(security::protect(status, Arc::clone(&access)), &access)
                 });
+                let surveyed = Arc::clone(&cluster);
+                let health = RecentHealth::new(Box::new(move || {
+                    let cluster = Arc::clone(&surveyed);
+                    Box::pin(async move { cluster.survey().await })
+                }));
                 let pages = pages.unwrap_or_default();
-                Some(http::serve(address, metrics, readiness, pages, Arc::clone(&access), options).await?)
+                let endpoints = Endpoints { metrics, readiness: Some(readiness), health: Some(health), pages };
+                Some(http::serve(address, endpoints, Arc::clone(&access), options).await?)
             }
             None => None,
         };
@@ -399,7 +405,8 @@ impl Node {
     }
 
     /// Uploads everything that is acknowledged now, and waits for that for at most `limit`. Returns the databases of
-    /// which a destination still lacks something; none if this node was removed from the cluster.
+    /// which a destination still lacks something, or has it only behind another machine's takeover; none if this node
+    /// was removed from the cluster.
     pub async fn upload_everything(&self, limit: Duration) -> Vec<DatabaseName> {
         let (fanout, deadline) = (self.fanout.handle(), time::Instant::now() + limit);
         // What other machines commit from now on is not waited for.
@@ -417,18 +424,28 @@ impl Node {
                 if is_behind {
                     fanout.close_window(name, *txid, &destinations);
                 }
-                is_behind && !fanout.is_handed_over(name, *txid)
+                is_behind
             });
             // The members have everything that a removed node had, and upload it.
-            if behind.is_empty() || self.replica.was_removed() {
+            if self.replica.was_removed() {
                 return Vec::new();
+            }
+            if behind.iter().all(|(name, _, txid)| fanout.is_handed_over(name, *txid)) {
+                break;
             }
             match time::timeout_at(deadline, select(pin!(self.replica.changed(seen)), pin!(fenced_off))).await {
                 Ok(Either::Left((counter, _))) => seen = counter,
                 Ok(Either::Right(_)) => {}
-                Err(time::Elapsed) => return behind.into_iter().map(|(name, ..)| name).collect(),
+                Err(time::Elapsed) => break,
             }
         }
+        behind.into_iter().map(|(name, ..)| name).collect()
+    }
+
+    /// Why uploads of a database do not succeed, if this node leads and knows a reason.
+    pub fn upload_error(&self, database: &DatabaseName) -> Option<String> {
+        let fanout = self.fanout.handle();
+        fanout.destinations().names().iter().find_map(|destination| fanout.last_error(database, destination))
     }
 
     /// Stops cleanly within `limit`: a leader hands over first, then images are synced, and connections close last.

@@ -2,7 +2,7 @@
 //!
 //! The leader tells what concerns the cluster. What each webhook was told is part of the replicated state, so another
 //! leader, or the same node after a restart, neither repeats it nor forgets to say when it is over. A node that finds
-//! no leader tells that itself, and notes it in its data directory.
+//! no leader tells that itself, with the files that it knows not to be backed up, and notes it in its data directory.
 
 mod message;
 mod open_alerts;
@@ -19,6 +19,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use prost::Message as _;
 use seawall_destination::Secret;
+use seawall_host::probe::mutant;
 use seawall_host::task::{self, OwnedTask, spawn_owned};
 use seawall_host::time::{self, Instant, UnixMillis};
 use seawall_host::{disk, random};
@@ -26,6 +27,7 @@ use seawall_proto::v1::command::Command;
 use seawall_proto::v1::{self, NoteAlertsCommand, NotedAlert};
 use seawall_replica::consensus::Replica;
 use seawall_server::config::NodeConfig;
+use seawall_server::health::{CLUSTER, FILES, Health, Problem};
 use seawall_server::node::Node;
 use seawall_server::service::cluster::ClusterService;
 
@@ -33,7 +35,6 @@ pub(crate) use self::message::Sender;
 use self::problems::Problems;
 pub(crate) use self::web_client::{WebClient, host_of};
 use self::webhook::Webhook;
-use crate::status::{CLUSTER, attention};
 
 /// The cluster is looked at this many times while a problem becomes old enough to be told …
 const CHECKS: u32 = 4;
@@ -110,17 +111,20 @@ impl Alerts {
 
     /// Looks at the cluster once, and tells what is new.
     async fn look(&mut self) {
-        let status = self.cluster.survey().await;
+        let mut status = self.cluster.survey().await;
+        if mutant("alerts-miss-files") {
+            status.unshipped.clear();
+        }
+        let health = Health::of(&status);
         let now = Instant::now();
         // A cluster gets its uuid when it forms. What was told before is over under the same id.
         if self.webhooks.iter().all(Webhook::knows_nothing) {
             self.uuid = self.replica.cluster_uuid().as_ref().try_into().unwrap_or_default();
         }
         let leads = status.leader == self.replica.cluster().id && self.replica.leadership().is_leader;
-        let mut found = attention(&status);
+        let found = if leads { health.problems().to_vec() } else { Vec::from_iter(own_trouble(&health)) };
         if !leads {
             // The rest is told by the leader, which knows from the cluster's notes what was told before.
-            found.retain(|problem| problem.about == CLUSTER);
             self.problems.keep_only(CLUSTER);
             self.webhooks.iter_mut().for_each(|webhook| webhook.open_alerts.keep_only(CLUSTER));
         } else if !self.leads {
@@ -137,6 +141,8 @@ impl Alerts {
         self.note_own().await;
         if leads {
             self.note().await;
+        }
+        if leads && health.is_green() {
             self.send_heartbeats(now);
         }
     }
@@ -183,15 +189,26 @@ impl Alerts {
         }
     }
 
-    /// Sends heartbeats if all is well and it is time.
+    /// Sends heartbeats if it is time, and no webhook still waits to hear that a problem is over.
     fn send_heartbeats(&mut self, now: Instant) {
-        let is_well = self.problems.due().next().is_none() && self.webhooks.iter().all(Webhook::knows_nothing);
+        let is_well = self.webhooks.iter().all(Webhook::knows_nothing);
         if !is_well || self.beat.is_some_and(|before| now - before < HEARTBEAT_INTERVAL) {
             return;
         }
         self.beat = Some(now);
         self.heartbeats.iter().for_each(|heartbeat| heartbeat.beat(&self.client));
     }
+}
+
+/// What a node tells by itself if there is no leader: that, and which files are not backed up for another reason.
+fn own_trouble(health: &Health) -> Option<Problem> {
+    let about = |about: &str| health.problems().iter().find(|problem| problem.about == about);
+    let mut trouble = about(CLUSTER)?.clone();
+    if let Some(files) = about(FILES) {
+        trouble.advice = format!("{}. Also, {files}", trouble.advice);
+        trouble.parts.extend(files.parts.iter().cloned());
+    }
+    Some(trouble)
 }
 
 /// The URL of a heartbeat.

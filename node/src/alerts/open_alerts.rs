@@ -15,7 +15,7 @@ const MAX_PARTS: usize = 20;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Alert {
     pub(super) status: AlertStatus,
-    /// As [`Problem::about`](crate::status::Problem::about).
+    /// As [`Problem::about`](seawall_server::health::Problem::about).
     pub(super) about: String,
     pub(super) what: String,
     /// Why, and what to do; empty if the problem is over.

@@ -1,5 +1,6 @@
+use seawall_server::health::{Problem, Verdict};
+
 use super::*;
-use crate::status::Problem;
 
 const AFTER: Duration = Duration::from_secs(120);
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -11,7 +12,7 @@ fn at(seconds: u64) -> Instant {
 
 fn problem(about: &str, parts: &[&str]) -> Problem {
     let parts = parts.iter().map(|part| (*part).to_owned()).collect();
-    Problem { about: about.to_owned(), what: format!("{about} is broken"), advice: "mend it".to_owned(), parts }
+    Problem { parts, ..Problem::new(Verdict::NotSafe, about, &format!("{about} is broken"), "mend it") }
 }
 
 /// A node with one webhook.

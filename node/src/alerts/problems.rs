@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use seawall_host::time::{Instant, UnixMillis};
 use seawall_proto::v1::NotedAlert;
-
-use crate::status::Problem;
+use seawall_server::health::{Problem, Verdict};
 
 /// The problems that were found lately.
 pub(super) struct Problems {
@@ -45,7 +44,7 @@ impl Problems {
         for problem in problems {
             let lasting = self.found.entry(problem.about.clone()).or_insert_with(|| Lasting {
                 problem: problem.clone(),
-                since: clock,
+                since: problem.since.unwrap_or(clock),
                 parts: BTreeMap::new(),
             });
             for part in &problem.parts {
@@ -64,7 +63,7 @@ impl Problems {
     pub(super) fn recall(&mut self, noted: &NotedAlert, now: Instant) {
         let NotedAlert { about, what, parts, since_ms, .. } = noted.clone();
         let seen = parts.iter().map(|part| (part.clone(), Seen { first: now, last: now })).collect();
-        let problem = Problem { about: about.clone(), what, advice: String::new(), parts };
+        let problem = Problem { parts, ..Problem::new(Verdict::NotSafe, &about, &what, "") };
         self.found.entry(about).or_insert(Lasting { problem, since: UnixMillis(since_ms), parts: seen });
     }
 

@@ -96,8 +96,9 @@ mod tests {
     use std::io::Write;
     use std::net::TcpListener;
 
+    use seawall_server::health::{Problem, Verdict};
+
     use super::*;
-    use crate::status::Problem;
 
     #[tokio::test]
     #[allow(clippy::disallowed_methods)]
@@ -106,12 +107,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut webhook = Webhook::new(&Secret::new(format!("http://{}", listener.local_addr().unwrap())));
         let mut problems = Problems::new(Duration::from_nanos(1));
-        let problem = Problem {
-            about: "disk/1".to_owned(),
-            what: "the disk is full".to_owned(),
-            advice: String::new(),
-            parts: vec![String::new()],
-        };
+        let problem = Problem::new(Verdict::AtRisk, "disk/1", "the disk is full", "");
         let now = Instant::from_nanos(2);
         for nanos in 1..=2 {
             problems.update(vec![problem.clone()], Instant::from_nanos(nanos), UnixMillis(0));

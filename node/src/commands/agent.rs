@@ -120,14 +120,9 @@ impl RunningAgent {
 
     /// Ships the last commits, then stops.
     pub(super) async fn stop(self) -> Result<(), CommandError> {
-        if self.agent.shutdown(DRAIN_TIMEOUT).await {
-            Ok(())
-        } else {
-            let message = format!(
-                "not all commits were shipped within {DRAIN_TIMEOUT:?}: the next start ships the rest, unless \
-                 the log names a problem with a database that you must fix first"
-            );
-            Err(CommandError::failure(message))
+        match &self.agent.shutdown(DRAIN_TIMEOUT).await[..] {
+            [] => Ok(()),
+            files => Err(CommandError::unprotected(agent_health::describe(files))),
         }
     }
 }

@@ -1,42 +1,47 @@
-//! What an agent serves over HTTP: its metrics, and whether all commits reach the cluster.
+//! What an agent serves over HTTP: its metrics, and whether its commits reach the cluster.
 
 use std::io;
-use std::sync::Arc;
 
 use axum::Router;
-use seawall_agent::{DatabaseHandle, Databases};
+use axum::routing::get;
+use seawall_agent::Databases;
 use seawall_host::net::{Address, Limits, ServeOptions, Server};
-use seawall_server::http::{self, Metrics, Readiness};
+use seawall_proto::v1::UnshippedFile;
+use seawall_server::http::{self, Endpoints, Metrics};
 use seawall_server::security::Access;
 
 /// Only a few programs call it at a time, and databases need the descriptors.
 const CONNECTIONS: usize = 64;
+/// How many files a message names.
+const NAMED: usize = 10;
 
-/// An agent is healthy while all of its databases are.
-struct AgentHealth(Databases);
+/// Says that these files are not shipped, and why.
+pub(super) fn describe(files: &[UnshippedFile]) -> String {
+    let named = files.iter().take(NAMED).map(|file| match file.name.as_str() {
+        "" => format!("{} is not shipped: {}", file.file, file.problem),
+        name => format!("`{name}` ({}) is not shipped: {}", file.file, file.problem),
+    });
+    let more = (files.len() > NAMED).then(|| format!("nor are {} more", files.len() - NAMED));
+    named.chain(more).collect::<Vec<_>>().join("; ")
+}
 
-impl Readiness for AgentHealth {
-    fn ready(&self) -> Result<(), String> {
-        let problem =
-            |database: &DatabaseHandle| Some(format!("`{}` {}", database.name(), database.status().problem()?));
-        let mut problems: Vec<String> = self.0.all().iter().filter_map(problem).collect();
-        // Databases that nobody has open do not notice this.
-        if self.0.are_without_leader() {
-            problems.insert(0, "the cluster has no leader, or is unreachable: commits wait in the WAL".to_owned());
-        }
-        let refused = self.0.refused();
-        problems.extend(refused.iter().map(|(path, problem)| format!("{} is not shipped: {problem}", path.display())));
-        if problems.is_empty() { Ok(()) } else { Err(problems.join("; ")) }
+/// What the agent knows by itself, even if no node answers: the same files that it reports to nodes.
+fn shipping(databases: &Databases) -> Result<(), String> {
+    let files = databases.exceptions();
+    let mut problems = Vec::from_iter((!files.is_empty()).then(|| describe(&files)));
+    // Databases that nobody has open do not notice this.
+    if databases.are_without_leader() {
+        problems.insert(0, "the cluster has no leader, or is unreachable: commits wait in the WAL".to_owned());
     }
-
-    fn healthy(&self) -> Result<(), String> {
-        self.ready()
-    }
+    if problems.is_empty() { Ok(()) } else { Err(problems.join("; ")) }
 }
 
 /// Serves at `address` until the server is dropped.
 pub(super) async fn serve(address: Address, metrics: Metrics, databases: Databases) -> io::Result<Server> {
     let limits = Limits { connections: CONNECTIONS, connections_waiting: CONNECTIONS, ..Limits::default() };
     let options = ServeOptions { limits, ..ServeOptions::default() };
-    http::serve(address, Some(metrics), Arc::new(AgentHealth(databases)), Router::new(), Access::open(), options).await
+    let fine = "all commits reach the cluster";
+    let pages = Router::new().route("/shipping", get(async move || http::answer(shipping(&databases), fine)));
+    let endpoints = Endpoints { metrics: Some(metrics), pages, ..Endpoints::default() };
+    http::serve(address, endpoints, Access::open(), options).await
 }

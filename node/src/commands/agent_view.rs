@@ -30,7 +30,7 @@ pub(super) struct AgentView {
 impl AgentView {
     pub(super) fn new(name: &str, status: Option<AgentStatus>) -> Self {
         let unknown = || AgentStatus { state: "unknown".to_owned(), ..AgentStatus::default() };
-        let AgentStatus { state, seconds, wal_bytes, behind_seconds, gathering, refused } =
+        let AgentStatus { state, seconds, wal_bytes, behind_seconds, gathering, refused, .. } =
             status.unwrap_or_else(unknown);
         let refused = Some(refused).filter(|refused| !refused.is_empty());
         // The agent chooses its name, and a terminal would obey control characters in it.

@@ -19,6 +19,7 @@ use seawall_proto::v1::{
     DatabaseStatus, DestinationStatus, GetStatusRequest, GetStatusResponse, ListBackupsRequest, NodeStatus,
     VerificationResult,
 };
+use seawall_server::health::whole_status;
 use seawall_server::restore::show_time;
 use serde::Serialize;
 use tonic::{Code, Response, Status};
@@ -30,7 +31,6 @@ use super::error::CommandError;
 use super::holdings_view::HoldingsView;
 use super::run::DEFAULT_CONFIG;
 use crate::config::{NODE_SOCKET, RunConfig, machine, process_environment};
-use crate::status::whole_status;
 
 /// How long a node may take to answer; it waits for its peers in that time.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -185,7 +185,7 @@ pub(super) struct NodeView {
 
 impl From<NodeStatus> for NodeView {
     fn from(node: NodeStatus) -> Self {
-        let NodeStatus { id, address, role, term, applied, reachable, disk_free, disk_reserve } = node;
+        let NodeStatus { id, address, role, term, applied, reachable, disk_free, disk_reserve, .. } = node;
         let (disk_free_bytes, disk_reserve_bytes) = (disk_free, disk_reserve);
         Self { id, address, role, term, applied, reachable, disk_free_bytes, disk_reserve_bytes, holdings: None }
     }
@@ -232,6 +232,11 @@ pub(super) struct DestinationView {
     pub(super) watermark: u64,
     pub(super) lag_txids: u64,
     pub(super) lag_seconds: f64,
+    /// All that the application had committed this long ago is there; `None` without evidence.
+    pub(super) proven_seconds_ago: Option<f64>,
+    /// The first and the last moment that can be restored from there. `seawall history` also shows earlier lineages.
+    pub(super) restorable_from: Option<String>,
+    pub(super) restorable_to: Option<String>,
     pub(super) last_error: Option<String>,
     /// When an upload last succeeded under the current leader.
     pub(super) last_success: Option<String>,
@@ -276,13 +281,21 @@ impl From<VerificationResult> for VerificationView {
 
 impl From<DestinationStatus> for DestinationView {
     fn from(destination: DestinationStatus) -> Self {
-        let DestinationStatus { name, state, watermark, lag_txids, lag_seconds, last_error, .. } = destination;
-        let last_error = (!last_error.is_empty()).then_some(last_error);
-        let last_success = destination.last_success_ms;
-        let last_success = (last_success != 0).then(|| show_time(UnixMillis(last_success)));
-        let backlog_bytes = destination.backlog_bytes;
-        let verification = destination.verification.map(Into::into);
-        Self { name, state, watermark, lag_txids, lag_seconds, last_error, last_success, backlog_bytes, verification }
+        let time = |milliseconds: i64| (milliseconds != 0).then(|| show_time(UnixMillis(milliseconds)));
+        Self {
+            name: destination.name,
+            state: destination.state,
+            watermark: destination.watermark,
+            lag_txids: destination.lag_txids,
+            lag_seconds: destination.lag_seconds,
+            proven_seconds_ago: destination.proven_ms_ago.map(|ago| ago as f64 / 1000.0),
+            restorable_from: time(destination.oldest_ms),
+            restorable_to: time(destination.newest_ms),
+            last_error: Some(destination.last_error).filter(|error| !error.is_empty()),
+            last_success: time(destination.last_success_ms),
+            backlog_bytes: destination.backlog_bytes,
+            verification: destination.verification.map(Into::into),
+        }
     }
 }
 

@@ -10,6 +10,8 @@ use crate::config::ConfigError;
 
 /// The exit code for a wrong command line or configuration file.
 const USAGE: u8 = 2;
+/// The exit code if commits are not safe, or something else needs attention.
+pub(super) const NOT_SAFE: u8 = 3;
 /// What shells report of a program whose output nobody reads any more: it was ended by SIGPIPE.
 const BROKEN_PIPE: u8 = 141;
 
@@ -44,6 +46,11 @@ impl CommandError {
     /// The command line or a configuration file is wrong: exit code 2.
     pub(super) fn usage(message: impl Into<String>) -> Self {
         Self { message: message.into(), exit_code: USAGE, has_result: false }
+    }
+
+    /// The program stops while commits are unprotected, for this `cause`: exit code 3.
+    pub(super) fn unprotected(cause: impl fmt::Display) -> Self {
+        Self::failure(format!("not all commits are backed up: {cause}")).with_exit_code(NOT_SAFE)
     }
 
     /// Standard output cannot be written. There is nothing to say if its reader has seen enough, such as `head`.

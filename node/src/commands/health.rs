@@ -35,8 +35,9 @@ const IN_PLAIN_TEXT: ClientConfig = ClientConfig { cluster: Vec::new(), security
 /// Exits with 0 if it is healthy, and with 1 if it is not or does not answer in time.
 #[derive(Args)]
 pub(super) struct HealthArgs {
-    /// The URL to check. At the `http` address of a node, /readyz (a majority answers, and the node keeps up) or
-    /// /healthz (the node runs); at that of an agent, /healthz (all commits reach the cluster).
+    /// The URL to check. At the `http` address of a node: /safe (all databases are safe), /readyz (a majority answers,
+    /// and the node keeps up) or /healthz (it runs). At that of an agent: /shipping (all commits reach the cluster) or
+    /// /healthz. Only restart a program because of /healthz.
     #[arg(long, value_name = "http://HOST:PORT/PATH", required_unless_present = "config")]
     url: Option<HealthUrl>,
     /// Check /readyz at the `node.http` address of this node.yml.

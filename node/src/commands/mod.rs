@@ -23,6 +23,7 @@ mod error;
 mod former_file;
 mod found_before;
 mod health;
+mod health_view;
 mod history;
 mod holdings_view;
 mod import;
@@ -101,7 +102,7 @@ enum Command {
     Verify(verify::VerifyArgs),
     /// Show which objects at destinations have expired and would be deleted.
     Retention(retention::RetentionArgs),
-    /// Show the cluster: nodes, databases, agents, destinations, and what needs attention.
+    /// Show whether the databases are safe, and if not, what to do.
     Status(status::StatusArgs),
     /// Test whether alerts arrive.
     Alerts(alerts::AlertsArgs),

@@ -62,7 +62,7 @@ pub(super) struct RunArgs {
     #[arg(long, conflicts_with_all = ["database", "take_over", "command"])]
     check: bool,
     /// An application to run. Missing databases are restored before it starts. When it exits, the last commits are
-    /// uploaded, and its exit code is returned.
+    /// uploaded, and its exit code is returned; 3 instead of 0 if some commits are not backed up.
     #[arg(last = true)]
     command: Vec<OsString>,
 }
@@ -222,21 +222,27 @@ async fn run_application(umask: u32, command: Vec<OsString>) -> Result<ExitCode,
     Ok(ExitCode::from(code))
 }
 
-/// Ships and uploads the last commits, then stops.
+/// Ships and uploads the last commits, then stops. Fails if some commits are not at every destination.
 async fn stop(node: Node, agent: RunningAgent) -> Result<(), CommandError> {
     tracing::info!("uploading the last commits, then stopping");
     node.replica().prepare_to_stop();
     let shipped = agent.stop().await;
-    let behind = node.upload_everything(UPLOAD_TIMEOUT).await;
+    let uploaded = upload_everything(&node).await;
     node.shutdown(node::DRAIN_TIMEOUT).await;
-    shipped?;
-    if behind.is_empty() {
-        return Ok(());
+    shipped.and(uploaded)
+}
+
+async fn upload_everything(node: &Node) -> Result<(), CommandError> {
+    let replica = node.replica();
+    if node.destinations().list().is_empty() && !replica.is_witness() && replica.database_count() > 0 {
+        return Err(CommandError::unprotected("there is no destination: add one under `destinations`"));
     }
+    let behind = node.upload_everything(UPLOAD_TIMEOUT).await;
+    let Some(first) = behind.first() else { return Ok(()) };
     let names: Vec<&str> = behind.iter().map(|name| name.as_str()).collect();
-    Err(CommandError::failure(format!(
-        "the last commits of {} did not reach all destinations within {UPLOAD_TIMEOUT:?}: they are on this machine's \
-         disk, and will be uploaded at the next start",
+    let cause = node.upload_error(first).unwrap_or_else(|| format!("no upload succeeded within {UPLOAD_TIMEOUT:?}"));
+    Err(CommandError::unprotected(format!(
+        "the last commits of {} did not reach all destinations, but are on this machine's disk: {cause}",
         names.join(", ")
     )))
 }

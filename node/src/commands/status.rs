@@ -13,14 +13,12 @@ use serde::Serialize;
 
 use super::cluster::MembershipClient;
 use super::cluster_call::{ClusterArgs, DatabaseView, NodeView, database_rows, table};
-use super::error::CommandError;
+use super::error::{CommandError, NOT_SAFE};
+use super::health_view::SafetyView;
 use super::holdings_view::HoldingsView;
 use super::quota_view::{QuotaView, quota_rows};
 use super::{print, print_json};
-use crate::status::{attention, safety};
 
-/// The exit code if something needs attention.
-const NEEDS_ATTENTION: u8 = 3;
 /// How long to wait for the leader's details.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often `--watch` refreshes.
@@ -28,7 +26,9 @@ const WATCH_EVERY: Duration = Duration::from_secs(2);
 /// Clears a terminal.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
-/// Show the cluster: nodes, databases, agents, destinations, and what needs attention. Exits with 3 if anything does.
+/// Show whether the databases are safe, and if not, what to do.
+///
+/// Databases, destinations and nodes follow. Exits with 0 if all is safe, and with 3 if anything needs attention.
 #[derive(Args)]
 pub(super) struct StatusArgs {
     #[command(flatten)]
@@ -48,16 +48,11 @@ pub(super) struct StatusArgs {
 /// The cluster, as printed.
 #[derive(Serialize, JsonSchema)]
 pub(super) struct StatusView {
+    #[serde(flatten)]
+    safety: SafetyView,
     cluster: String,
     /// The leader's id; `None` if there is none.
     leader: Option<u64>,
-    /// The most urgent of `attention`; `None` if all is well.
-    problem: Option<String>,
-    /// What needs attention: nodes, agents, disks, destinations, verifications. Most urgent first.
-    attention: Vec<String>,
-    /// How safe the commits of a single machine are.
-    #[serde(skip)]
-    safety: Option<String>,
     nodes: Vec<NodeView>,
     /// How many nodes may fail, and what adding or removing one would do; only with --details.
     outlook: Vec<String>,
@@ -70,14 +65,10 @@ pub(super) struct StatusView {
 
 impl From<GetStatusResponse> for StatusView {
     fn from(status: GetStatusResponse) -> Self {
-        let attention: Vec<String> = attention(&status).iter().map(ToString::to_string).collect();
-        let safety = safety(&status);
         Self {
+            safety: SafetyView::of(&status),
             cluster: status.cluster,
             leader: (status.leader != 0).then_some(status.leader),
-            problem: attention.first().cloned(),
-            attention,
-            safety,
             nodes: status.nodes.into_iter().map(Into::into).collect(),
             outlook: Vec::new(),
             warnings: Vec::new(),
@@ -109,7 +100,7 @@ impl StatusArgs {
         } else {
             show(&status).iter().try_for_each(|line| print(line))?
         }
-        Ok(if status.attention.is_empty() { ExitCode::SUCCESS } else { NEEDS_ATTENTION.into() })
+        Ok(if status.safety.is_green() { ExitCode::SUCCESS } else { NOT_SAFE.into() })
     }
 
     async fn ask(&self, client: &mut MembershipClient) -> Result<StatusView, CommandError> {
@@ -141,18 +132,9 @@ fn row(cells: &[&dyn ToString]) -> Vec<String> {
 
 /// The status for people.
 fn show(status: &StatusView) -> Vec<String> {
-    let leader = status.leader.map_or_else(|| "none".to_owned(), |leader| format!("node {leader}"));
-    let mut lines = vec![format!("cluster {}, leader {leader}", status.cluster)];
-    lines.extend(status.attention.iter().map(|problem| format!("PROBLEM: {problem}")));
+    let mut lines = status.safety.lines();
     lines.extend(status.warnings.iter().map(|warning| format!("WARNING: {warning}")));
-    lines.extend(status.safety.clone());
     lines.push(String::new());
-    lines.extend(table(&node_rows(status)));
-    lines.push(String::new());
-    if !status.outlook.is_empty() {
-        lines.extend(status.outlook.iter().cloned());
-        lines.push(String::new());
-    }
     lines.extend(table(&database_rows(&status.databases)));
     for database in &status.databases {
         let removal = database.removal.iter();
@@ -192,6 +174,13 @@ fn show(status: &StatusView) -> Vec<String> {
     if verifications.len() > 1 {
         lines.push(String::new());
         lines.extend(table(&verifications));
+    }
+    let leader = status.leader.map_or_else(|| "none".to_owned(), |leader| format!("node {leader}"));
+    lines.extend([String::new(), format!("cluster {}, leader {leader}", status.cluster)]);
+    lines.extend(table(&node_rows(status)));
+    if !status.outlook.is_empty() {
+        lines.push(String::new());
+        lines.extend(status.outlook.iter().cloned());
     }
     lines
 }
@@ -242,7 +231,8 @@ fn verification_rows(status: &StatusView) -> Vec<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use seawall_proto::v1::{
-        AgentStatus, DatabaseStatus, DestinationStatus, Head, MemberReport, NodeStatus, VerificationResult,
+        AgentStatus, ConfiguredDestination, DatabaseStatus, DestinationStatus, Head, MemberReport, NodeStatus,
+        VerificationResult,
     };
 
     use super::*;
@@ -257,6 +247,7 @@ mod tests {
             reachable: true,
             disk_free: 1 << 30,
             disk_reserve: 1 << 20,
+            silent_ms: 0,
         };
         let destination = DestinationStatus {
             name: "local".to_owned(),
@@ -267,6 +258,9 @@ mod tests {
             last_error: String::new(),
             last_success_ms: 1_700_000_000_123,
             backlog_bytes: 3 << 20,
+            proven_ms_ago: Some(1500),
+            oldest_ms: 1_700_000_000_000,
+            newest_ms: 1_700_000_000_100,
             verification: Some(VerificationResult {
                 txid: 7,
                 time_ms: 1_700_000_000_123,
@@ -288,55 +282,60 @@ mod tests {
                 state: "attached".to_owned(),
                 seconds: 60,
                 wal_bytes: 4152,
-                behind_seconds: 0,
-                gathering: false,
-                refused: String::new(),
+                confirmed_ms_ago: Some(1000),
+                ..AgentStatus::default()
             }),
             removal_ms: 0,
         };
         let (nodes, databases) = (vec![node], vec![database]);
-        GetStatusResponse {
-            cluster: "prod".to_owned(),
-            leader: 1,
-            nodes,
-            databases,
-            problem: String::new(),
-            next: 0,
-            quotas: Vec::new(),
-            lags: Vec::new(),
-            unshipped: Vec::new(),
-        }
-        .into()
+        let (name, url) = ("local".to_owned(), "file:///backups".to_owned());
+        let destinations = vec![ConfiguredDestination { name, url, is_encrypted: true, max_lag_ms: 31_000, node: 1 }];
+        let status = GetStatusResponse { cluster: "prod".to_owned(), leader: 1, ..GetStatusResponse::default() };
+        GetStatusResponse { nodes, databases, destinations, ..status }.into()
     }
 
     #[test]
     fn json_has_the_promised_keys() {
         let json = serde_json::to_value(status()).unwrap();
-        let problem = "verification found a problem with `app` at local: an object is damaged";
+        let advice = "an object is damaged; `seawall verify` shows what can still be restored";
+        let problem = format!("verification found a problem with `app` at local: {advice}");
+        let database = serde_json::json!({
+            "name": "app", "lineage": "1", "epoch": 2, "txid": 9, "checksum": "00000000000000ab",
+            "time": "2023-11-14T22:13:20.123Z",
+            "agent": {
+                "name": "web1:/srv/app.db", "state": "attached", "state_seconds": 60, "wal_bytes": 4152,
+                "behind_seconds": 0, "gathering": false, "refused": null,
+            },
+            "removal": null,
+            "destinations": [{
+                "name": "local", "state": "healthy", "watermark": 8, "lag_txids": 1, "lag_seconds": 0.25,
+                "proven_seconds_ago": 1.5,
+                "restorable_from": "2023-11-14T22:13:20.000Z", "restorable_to": "2023-11-14T22:13:20.100Z",
+                "last_error": null, "last_success": "2023-11-14T22:13:20.123Z", "backlog_bytes": 3_145_728,
+                "verification": {
+                    "time": "2023-11-14T22:13:20.123Z", "txid": 7, "ok": false, "problem": "an object is damaged",
+                    "damaged_objects": 1, "healed_objects": 3, "lost_transactions": 0,
+                },
+            }],
+        });
         let expected = serde_json::json!({
-            "cluster": "prod", "leader": 1, "problem": problem, "attention": [problem],
+            "verdict": "not-safe", "summary": format!("Not safe since 2023-11-14T22:13:20.123Z: {problem}"),
+            "problem": problem,
+            "problems": [{
+                "about": "verification/local", "verdict": "not-safe",
+                "what": "verification found a problem with `app` at local",
+                "advice": advice,
+                "since": "2023-11-14T22:13:20.123Z", "databases": ["app"],
+            }],
+            "unshipped": [],
+            "destinations": [{ "name": "local", "url": "file:///backups", "encrypted": true, "max_lag_seconds": 31.0 }],
+            "cluster": "prod", "leader": 1,
             "nodes": [{
                 "id": 1, "address": "127.0.0.1:7400", "role": "leader", "term": 3, "applied": 17, "reachable": true,
                 "disk_free_bytes": 1_073_741_824, "disk_reserve_bytes": 1_048_576, "holdings": null,
             }],
             "outlook": [], "warnings": [],
-            "databases": [{
-                "name": "app", "lineage": "1", "epoch": 2, "txid": 9, "checksum": "00000000000000ab",
-                "time": "2023-11-14T22:13:20.123Z",
-                "agent": {
-                    "name": "web1:/srv/app.db", "state": "attached", "state_seconds": 60, "wal_bytes": 4152,
-                    "behind_seconds": 0, "gathering": false, "refused": null,
-                },
-                "removal": null,
-                "destinations": [{
-                    "name": "local", "state": "healthy", "watermark": 8, "lag_txids": 1, "lag_seconds": 0.25,
-                    "last_error": null, "last_success": "2023-11-14T22:13:20.123Z", "backlog_bytes": 3_145_728,
-                    "verification": {
-                        "time": "2023-11-14T22:13:20.123Z", "txid": 7, "ok": false, "problem": "an object is damaged",
-                        "damaged_objects": 1, "healed_objects": 3, "lost_transactions": 0,
-                    },
-                }],
-            }],
+            "databases": [database],
             "quotas": [],
         });
         assert_eq!(json, expected);
@@ -366,7 +365,7 @@ mod tests {
             "\nWARNING: node 2 is not listed\n",
             "  DATABASES  LACKS\n",
             "  1.00 GiB   1 of 2     b: it has no image; a: txid 3 to 4\n",
-            "  -          -          unknown\n\nnone may fail\n",
+            "  -          -          unknown\n\nnone may fail",
         ] {
             assert!(text.contains(part), "{part}\n---\n{text}");
         }
@@ -383,10 +382,9 @@ mod tests {
     #[test]
     fn text_shows_problems_and_lags() {
         let mut status = status();
-        status.leader = None;
-        status.attention = vec!["no majority".to_owned()];
         let text = show(&status).join("\n");
-        assert!(text.starts_with("cluster prod, leader none\nPROBLEM: no majority\n"), "{text}");
+        assert!(text.starts_with("PROBLEM: Not safe since 2023-11-14T22:13:20.123Z: verification found"), "{text}");
+        assert!(text.find("\nDATABASE ") < text.find("\ncluster prod, leader node 1\nNODE "), "{text}");
         assert!(
             text.contains(
                 "app       local        healthy  8          1 (0.2 s)  3.00 MiB  2023-11-14T22:13:20.123Z  -"

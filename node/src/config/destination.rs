@@ -28,15 +28,16 @@ const VERIFY_INTERVALS: std::ops::RangeInclusive<Duration> = Duration::from_secs
 /// Below this, verifying any but a tiny database takes longer than the longest interval.
 const MIN_VERIFY_BANDWIDTH: u64 = 64 << 10;
 
-/// The destinations of a configuration file.
+/// The destinations of a configuration file. `default` has the windows that they leave out.
 pub(super) fn parse_destinations(
     document: &Document<'_>,
     raw: &[RawDestination],
+    default: &Windows,
 ) -> Result<Vec<DestinationConfig>, ConfigError> {
     let mut destinations: Vec<DestinationConfig> = Vec::new();
     let mut lines = BTreeMap::new();
     for raw in raw {
-        let destination = parse_destination(document, raw)?;
+        let destination = parse_destination(document, raw, default)?;
         if let Some(first) = lines.insert(destination.name.clone(), raw.line()) {
             let problem = format!(
                 "destinations: the name `{}` is already used on line {first}: give one of them another `name`",
@@ -57,13 +58,17 @@ pub(super) fn parse_destinations(
     Ok(destinations)
 }
 
-fn parse_destination(document: &Document<'_>, raw: &RawDestination) -> Result<DestinationConfig, ConfigError> {
+fn parse_destination(
+    document: &Document<'_>,
+    raw: &RawDestination,
+    default: &Windows,
+) -> Result<DestinationConfig, ConfigError> {
     let url = document.url(&raw.url)?;
     let name = match &raw.name {
         Some(name) => document.text(name)?,
         None => name_of(&url),
     };
-    let windows = history::windows(document, raw)?;
+    let windows = history::windows(document, raw, default)?;
     let retention = history::retention(document, raw)?;
     let options = parse_options(document, raw)?;
     let verification = parse_verification(document, raw)?;
@@ -170,6 +175,9 @@ pub(super) struct RawGeneral {
     /// Time between uploads; 100 ms to 24 h.
     #[schemars(extend("default" = span(Windows::default().upload_interval)))]
     pub(super) upload_interval: Option<Written<Duration>>,
+    /// How long a commit may take to get there before it counts as not safe; at least 20 s more than
+    /// `upload-interval`. Default: 30 s more.
+    pub(super) max_lag: Option<Written<Duration>>,
     /// Upload early once this much is waiting in memory; 64 KiB to 1 GiB. Larger merged objects are sent in parts.
     #[schemars(extend("default" = show(Windows::default().upload_bytes)))]
     pub(super) upload_size: Option<Written<Size>>,

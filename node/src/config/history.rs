@@ -13,6 +13,9 @@ use super::written::Written;
 const DAY: Duration = Duration::from_hours(24);
 /// The shortest and the longest `upload-interval`.
 const UPLOAD_INTERVALS: RangeInclusive<Duration> = Duration::from_millis(100)..=DAY;
+/// Evidence of commits takes up to this long to reach the leader, so a shorter `max-lag` would raise false alarms.
+const MIN_LAG_MARGIN: Duration = Duration::from_secs(20);
+const MAX_LAG: Duration = Duration::from_hours(24 * 7);
 /// The shortest and the longest interval at which objects of level 1 or 2 are made.
 const MERGE_INTERVALS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(24 * 30);
 const SNAPSHOT_INTERVALS: RangeInclusive<Duration> = Duration::from_mins(1)..=Duration::from_hours(24 * 366);
@@ -22,9 +25,12 @@ const GRACES: RangeInclusive<Duration> = Duration::from_mins(1)..=Duration::from
 /// The smallest and the largest `upload-size`. That much is held in memory.
 const UPLOAD_BYTES: RangeInclusive<u64> = 64 << 10..=1 << 30;
 
-/// The windows of a destination.
-pub(super) fn windows(document: &Document<'_>, raw: &RawDestination) -> Result<Windows, ConfigError> {
-    let default = Windows::default();
+/// The windows of a destination. `default` has those that it leaves out.
+pub(super) fn windows(
+    document: &Document<'_>,
+    raw: &RawDestination,
+    default: &Windows,
+) -> Result<Windows, ConfigError> {
     let upload_bytes = match &raw.upload_size {
         None => default.upload_bytes,
         Some(raw) => {
@@ -46,9 +52,12 @@ pub(super) fn windows(document: &Document<'_>, raw: &RawDestination) -> Result<W
             })?
         }
     };
+    let upload_interval =
+        time(document, "upload-interval", &raw.upload_interval, &UPLOAD_INTERVALS)?.unwrap_or(default.upload_interval);
+    let max_lag = time(document, "max-lag", &raw.max_lag, &(upload_interval + MIN_LAG_MARGIN..=MAX_LAG))?;
     let windows = Windows {
-        upload_interval: time(document, "upload-interval", &raw.upload_interval, &UPLOAD_INTERVALS)?
-            .unwrap_or(default.upload_interval),
+        upload_interval,
+        lag_margin: max_lag.map_or(default.lag_margin, |max_lag| max_lag - upload_interval),
         upload_bytes,
         level_one_interval: time_or_none(document, "level-1-interval", &raw.level_1_interval)?
             .unwrap_or(default.level_one_interval),

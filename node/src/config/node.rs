@@ -5,6 +5,7 @@ use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 
 use schemars::JsonSchema;
+use seawall_destination::Windows;
 use seawall_host::disk;
 use seawall_host::net::Address;
 use seawall_server::config::{MemberConfig, NodeConfig};
@@ -88,7 +89,7 @@ pub fn parse_node(file: &Path, text: &str, environment: Environment<'_>) -> Resu
         return Err(document.at(line(raw), problem));
     }
     let disk = parse_disk(&document, &raw.disk)?;
-    let destinations = parse_destinations(&document, &raw.destinations)?;
+    let destinations = parse_destinations(&document, &raw.destinations, &Windows::default())?;
     let quotas = parse_quotas(&document, &raw.quotas, &security.tokens)?;
     Ok(NodeConfig {
         id,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use seawall_agent::AgentSizes;
+use seawall_destination::Windows;
 use seawall_host::net::{Address, Limits};
 use seawall_server::config::{MemberConfig, NodeConfig};
 use seawall_server::restore::{LocationUrl, SourceUrl};
@@ -132,15 +133,8 @@ impl RunConfig {
         let raw: RawRunFile = document.parse(text)?;
         let data_dir = document.path_or("data-dir", raw.data_dir.as_deref(), DEFAULT_DATA_DIR)?;
         let (databases, searches) = parse_databases(&document, "databases", &raw.databases)?;
-        let mut destinations = parse_destinations(&document, &raw.destinations)?;
-        for (destination, raw) in destinations.iter_mut().zip(&raw.destinations) {
-            if raw.upload_interval.is_none() {
-                destination.windows.upload_interval = UPLOAD_INTERVAL;
-            }
-            if raw.upload_size.is_none() {
-                destination.windows.upload_bytes = UPLOAD_BYTES;
-            }
-        }
+        let windows = Windows { upload_interval: UPLOAD_INTERVAL, upload_bytes: UPLOAD_BYTES, ..Windows::default() };
+        let destinations = parse_destinations(&document, &raw.destinations, &windows)?;
         let wal_limit = bytes(&document, "wal-limit", raw.wal_limit.as_deref(), MIN_WAL_LIMIT)?;
         let socket = document.path_or("socket", raw.socket.as_deref(), DEFAULT_SOCKET)?;
         let address = Address::Unix(socket.with_file_name(NODE_SOCKET));

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use indicatif::{BinaryBytes, HumanCount};
 use seawall_proto::v1::{AgentStatus, DatabaseStatus};
+use seawall_server::health::Health;
 
 use super::html::Html;
 use super::query::Query;
 use super::table::Column;
 use super::units::{behind, count, lasting};
-use crate::status::is_in_trouble;
 
 /// How many machines are shown.
 const MAX_SHOWN: usize = 12;
@@ -32,6 +32,11 @@ pub(super) fn unusual(agent: &AgentStatus) -> Option<String> {
     }
 }
 
+/// The same for an agent whose commits are not known to reach the cluster.
+pub(super) fn trouble(agent: &AgentStatus) -> String {
+    unusual(agent).unwrap_or_else(|| "not backed up".to_owned())
+}
+
 /// The agents of one machine.
 #[derive(Default)]
 struct Machine<'a> {
@@ -44,18 +49,18 @@ struct Machine<'a> {
 }
 
 impl<'a> Machine<'a> {
-    fn add(&mut self, agent: &'a AgentStatus) {
+    fn add(&mut self, agent: &'a AgentStatus, is_in_trouble: bool) {
         self.databases += 1;
         self.states.insert(&agent.state);
         self.wal_bytes = self.wal_bytes.saturating_add(agent.wal_bytes);
-        if is_in_trouble(agent) {
+        if is_in_trouble {
             self.in_trouble += 1;
             self.first.get_or_insert(agent);
         }
     }
 
     fn state<'h>(&self, html: &'h mut Html) -> &'h mut Html {
-        match self.first.and_then(unusual) {
+        match self.first.map(trouble) {
             Some(state) if self.databases == 1 => html.bad(state),
             Some(state) => html.bad(format!("{state} ({} of {})", self.in_trouble, self.databases)),
             None => html.text(self.states.iter().copied().collect::<Vec<_>>().join(", ")),
@@ -64,11 +69,11 @@ impl<'a> Machine<'a> {
 }
 
 /// Shows which machines ship databases, those in trouble first. Only a leader knows that.
-pub(super) fn agents(html: &mut Html, databases: &[DatabaseStatus]) {
+pub(super) fn agents(html: &mut Html, databases: &[DatabaseStatus], health: &Health) {
     let mut machines: BTreeMap<&str, Machine<'_>> = BTreeMap::new();
     for database in databases {
         if let Some(agent) = &database.agent_status {
-            machines.entry(machine(&database.agent)).or_default().add(agent);
+            machines.entry(machine(&database.agent)).or_default().add(agent, health.is_unshipped(&database.name));
         }
     }
     let mut machines: Vec<(&str, Machine<'_>)> = machines.into_iter().collect();

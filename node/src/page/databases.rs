@@ -5,14 +5,14 @@ use std::path::Path;
 use indicatif::{BinaryBytes, HumanCount};
 use seawall_host::time::UnixMillis;
 use seawall_proto::v1::{DatabaseStatus, DestinationStatus};
+use seawall_server::health::Health;
 
-use super::agents::{machine, unusual};
+use super::agents::{machine, trouble, unusual};
 use super::html::Html;
 use super::query::Query;
 use super::restore_command::restore_command;
 use super::table::Column;
 use super::units::{ago, behind, count, lasting};
-use crate::status::{has_findings, is_failing, is_in_trouble, needs_attention};
 
 /// How many are on a page.
 const ON_A_PAGE: usize = 50;
@@ -30,10 +30,17 @@ const COLUMNS: [Column<'static>; 8] = [
 
 /// Shows the databases that a visitor looks for, those that need attention first. `config` is the configuration file of
 /// this machine.
-pub(super) fn databases(html: &mut Html, databases: &[DatabaseStatus], query: &Query, config: &Path, now: UnixMillis) {
+pub(super) fn databases(
+    html: &mut Html,
+    databases: &[DatabaseStatus],
+    health: &Health,
+    query: &Query,
+    config: &Path,
+    now: UnixMillis,
+) {
     let mut found: Vec<&DatabaseStatus> = databases.iter().filter(|database| query.finds(database)).collect();
     // They come sorted by name, and stay so.
-    found.sort_by_cached_key(|database| !needs_attention(database));
+    found.sort_by_cached_key(|database| !health.needs_attention(&database.name));
     let last_page = found.len().div_ceil(ON_A_PAGE).max(1);
     let page = query.page.clamp(1, last_page);
     let before = (page - 1) * ON_A_PAGE;
@@ -49,14 +56,14 @@ pub(super) fn databases(html: &mut Html, databases: &[DatabaseStatus], query: &Q
             row.cell(|html| newest(html, database, now));
             row.cell(|html| {
                 for destination in &database.destinations {
-                    uploaded(html, destination, now);
+                    uploaded(html, destination, health.is_behind(&database.name, &destination.name), now);
                 }
                 html
             });
             row.cell(|html| size(html, database));
             row.cell(|html| wal(html, database));
-            row.cell(|html| agent(html, database));
-            row.cell(|html| verified(html, database, now));
+            row.cell(|html| agent(html, database, health));
+            row.cell(|html| verified(html, database, health, now));
             row.cell(|html| restore(html, &database.name, config));
         });
     }
@@ -94,11 +101,11 @@ fn newest<'h>(html: &'h mut Html, database: &DatabaseStatus, now: UnixMillis) ->
 }
 
 /// How much of a database is at a destination: all, since the last upload, or all but what is behind.
-fn uploaded(html: &mut Html, destination: &DestinationStatus, now: UnixMillis) {
+fn uploaded(html: &mut Html, destination: &DestinationStatus, is_in_trouble: bool, now: UnixMillis) {
     html.raw("<span>").text(&destination.name).raw(" ");
     let is_behind = destination.lag_txids > 0;
-    if is_failing(destination) {
-        html.bad(&destination.state);
+    if is_in_trouble {
+        html.bad(if destination.state == "healthy" { "lagging" } else { &destination.state });
         if is_behind {
             html.raw(", ");
         }
@@ -123,21 +130,21 @@ fn wal<'h>(html: &'h mut Html, database: &DatabaseStatus) -> &'h mut Html {
     }
 }
 
-fn agent<'h>(html: &'h mut Html, database: &DatabaseStatus) -> &'h mut Html {
+fn agent<'h>(html: &'h mut Html, database: &DatabaseStatus, health: &Health) -> &'h mut Html {
     html.text(machine(&database.agent));
     let Some(agent) = &database.agent_status else { return html };
     match unusual(agent) {
-        Some(state) if is_in_trouble(agent) => html.raw(", ").bad(state),
+        _ if health.is_unshipped(&database.name) => html.raw(", ").bad(trouble(agent)),
         Some(state) => html.raw(", ").text(state),
         None => html,
     }
 }
 
 /// When any destination was last verified, and whether a problem remains at one of them.
-fn verified<'h>(html: &'h mut Html, database: &DatabaseStatus, now: UnixMillis) -> &'h mut Html {
+fn verified<'h>(html: &'h mut Html, database: &DatabaseStatus, health: &Health, now: UnixMillis) -> &'h mut Html {
     let last = database.destinations.iter().filter_map(|destination| destination.verification.as_ref());
     let Some(last) = last.map(|result| result.time_ms).max() else { return html.quiet("not yet") };
-    if database.destinations.iter().any(has_findings) {
+    if database.destinations.iter().any(|destination| health.is_damaged(&database.name, &destination.name)) {
         html.bad("problem").raw(", ");
     }
     html.text(ago(UnixMillis(last), now))

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use indicatif::BinaryBytes;
 use seawall_host::time::UnixMillis;
-use seawall_proto::v1::{DestinationStatus, GetStatusResponse};
+use seawall_proto::v1::{ConfiguredDestination, DestinationStatus, GetStatusResponse};
+use seawall_server::health::Health;
 
 use super::html::Html;
 use super::units::{ago, behind, clock, count, lasting};
-use crate::status::is_failing;
 
 /// The width of a drawing, in minutes.
 const WIDTH: usize = 240;
@@ -21,6 +21,7 @@ const MINUTE_MS: i64 = 60_000;
 /// How one destination is doing, over all databases.
 #[derive(Default)]
 struct Destination<'a> {
+    configured: Option<&'a ConfiguredDestination>,
     /// Whether it lacks commits, and for how long the oldest of them has been waiting.
     is_behind: bool,
     lag_seconds: f64,
@@ -31,10 +32,10 @@ struct Destination<'a> {
 }
 
 impl Destination<'_> {
-    fn add(&mut self, one: &DestinationStatus) {
+    fn add(&mut self, one: &DestinationStatus, is_failing: bool) {
         self.is_behind |= one.lag_txids > 0;
         self.lag_seconds = self.lag_seconds.max(one.lag_seconds);
-        self.failing += u64::from(is_failing(one));
+        self.failing += u64::from(is_failing);
         // The databases share one log.
         self.backlog_bytes = self.backlog_bytes.max(one.backlog_bytes);
     }
@@ -44,6 +45,12 @@ impl Destination<'_> {
             html.bad(format!("failing for {}", count(self.failing, "database"))).raw(", ");
         }
         html.text(if self.is_behind { behind(self.lag_seconds) } else { "up to date".to_owned() })
+    }
+
+    /// Its URL, and whether it is encrypted.
+    fn place<'h>(&self, html: &'h mut Html) -> &'h mut Html {
+        let Some(configured) = self.configured else { return html };
+        html.text(&configured.url).quiet(if configured.is_encrypted { " encrypted" } else { " not encrypted" })
     }
 
     /// The longest lag, and when that was.
@@ -73,13 +80,18 @@ fn draw<'h>(html: &'h mut Html, lags: &[f32]) -> &'h mut Html {
 }
 
 /// Shows the destinations.
-pub(super) fn destinations(html: &mut Html, status: &GetStatusResponse, now: UnixMillis) {
+pub(super) fn destinations(html: &mut Html, status: &GetStatusResponse, health: &Health, now: UnixMillis) {
     let mut destinations: BTreeMap<&str, Destination<'_>> = BTreeMap::new();
     for lag in &status.lags {
         destinations.entry(&lag.destination).or_default().lags = &lag.seconds;
     }
-    for one in status.databases.iter().flat_map(|database| &database.destinations) {
-        destinations.entry(&one.name).or_default().add(one);
+    for configured in &status.destinations {
+        destinations.entry(&configured.name).or_default().configured = Some(configured);
+    }
+    for database in &status.databases {
+        for one in &database.destinations {
+            destinations.entry(&one.name).or_default().add(one, health.is_behind(&database.name, &one.name));
+        }
     }
     html.raw("<section><h2 id=\"destinations\">Destinations</h2>");
     if destinations.is_empty() {
@@ -89,10 +101,17 @@ pub(super) fn destinations(html: &mut Html, status: &GetStatusResponse, now: Uni
     let known = destinations.values().map(|destination| destination.lags.len()).max().unwrap_or_default();
     let since = clock(UnixMillis(now.0 - known as i64 * MINUTE_MS), "%H:%M UTC");
     let lag = if known == 0 { "Lag".to_owned() } else { format!("Lag since {since}") };
-    let columns =
-        [("Destination", ""), ("Now", "wide free"), (&*lag, "wide"), ("At worst", ""), ("Log kept for it", "")];
+    let columns = [
+        ("Destination", ""),
+        ("URL", "wide free"),
+        ("Now", "wide free"),
+        (&*lag, "wide"),
+        ("At worst", ""),
+        ("Log kept for it", ""),
+    ];
     html.table("destinations", &columns, &destinations, |row, (name, destination)| {
         row.name(|html| html.text(name));
+        row.cell(|html| destination.place(html));
         row.cell(|html| destination.now(html));
         row.cell(|html| draw(html, destination.lags));
         row.cell(|html| html.text(destination.worst(now)));

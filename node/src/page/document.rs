@@ -5,6 +5,7 @@ use std::path::Path;
 use indicatif::{BinaryBytes, HumanCount};
 use seawall_host::time::UnixMillis;
 use seawall_proto::v1::{GetStatusResponse, NodeStatus};
+use seawall_server::health::{Health, Problem};
 
 use super::agents::agents;
 use super::databases::databases;
@@ -12,8 +13,7 @@ use super::destinations::destinations;
 use super::html::Html;
 use super::query::Query;
 use super::table::Column;
-use super::units::{clock, count};
-use crate::status::{Problem, attention, safety};
+use super::units::clock;
 
 /// How the page looks.
 pub(super) const STYLE: &str = include_str!("style.css");
@@ -29,52 +29,47 @@ pub(super) fn document(
     (own, config): (u64, &Path),
     now: UnixMillis,
 ) -> String {
-    let problems = attention(status);
+    let health = Health::of(status);
     let mut html = Html::default();
     html.raw("<!doctype html><html lang=\"en\"><head><meta charset=\"utf-8\">");
     html.raw("<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\"><title>");
-    if !problems.is_empty() {
-        html.text(count(problems.len() as u64, "problem")).raw(": ");
-    }
+    html.text(health.verdict().in_words()).raw(": ");
     html.text(&status.cluster).raw(" – Seawall</title><link rel=\"icon\" href=\"data:,\">");
-    html.raw("<style>").raw(STYLE).raw("</style></head><body><header><h1>").text(&status.cluster);
-    html.raw("</h1><p class=\"quiet\">");
+    html.raw("<style>").raw(STYLE).raw("</style></head><body><header>");
+    verdict(&mut html, &health);
+    html.raw("<p class=\"quiet\">Cluster ").text(&status.cluster).raw(". ");
     match status.leader {
         0 => html.raw("No node leads"),
         leader => html.text(format_args!("Node {leader} leads")),
     };
     html.text(format_args!(", as node {own} saw it at {}. ", clock(now, "%H:%M:%S UTC")));
     html.raw("<a href=\"").text(Query::link(&query.search, query.page)).raw("\">Refresh</a></p></header><main>");
-    needs_attention(&mut html, status, &problems);
+    destinations(&mut html, status, &health, now);
+    databases(&mut html, &status.databases, &health, query, config, now);
     html.raw("<div class=\"beside\">");
-    nodes(&mut html, status, own, &problems);
-    agents(&mut html, &status.databases);
-    html.raw("</div>");
-    destinations(&mut html, status, now);
-    databases(&mut html, &status.databases, query, config, now);
-    html.raw("</main><script>").raw(SCRIPT).raw("</script></body></html>");
+    nodes(&mut html, status, own, health.problems());
+    agents(&mut html, &status.databases, &health);
+    html.raw("</div></main><script>").raw(SCRIPT).raw("</script></body></html>");
     html.into_string()
 }
 
-fn needs_attention(html: &mut Html, status: &GetStatusResponse, problems: &[Problem]) {
-    html.raw("<section><h2>");
-    if problems.is_empty() {
-        html.raw("Nothing needs attention</h2>");
-    } else {
-        html.raw("Needs attention</h2><ul class=\"problems\">");
-        for Problem { what, advice, .. } in problems {
-            html.raw("<li>").bad(what);
-            if !advice.is_empty() {
-                html.raw(": ").text(advice);
-            }
-            html.raw("</li>");
+/// Begins the page as `seawall status` begins.
+fn verdict(html: &mut Html, health: &Health) {
+    let (heading, summary) = (health.verdict().in_words(), health.summary());
+    html.raw("<h1 class=\"").text(health.verdict().as_str()).raw("\"><strong>").text(heading).raw("</strong>");
+    html.text(summary.strip_prefix(heading).unwrap_or(&summary)).raw("</h1>");
+    if let [_, others @ ..] = health.problems()
+        && !others.is_empty()
+    {
+        html.raw("<ul class=\"problems\">");
+        for problem in others {
+            html.raw("<li>").bad(problem.heading()).raw(": ").text(problem).raw("</li>");
         }
         html.raw("</ul>");
     }
-    if let Some(safety) = safety(status) {
-        html.raw("<p>").text(safety).raw("</p>");
+    if let Some(reassurance) = health.reassurance() {
+        html.raw("<p>").text(reassurance).raw("</p>");
     }
-    html.raw("</section>");
 }
 
 fn nodes(html: &mut Html, status: &GetStatusResponse, own: u64, problems: &[Problem]) {
@@ -112,7 +107,9 @@ fn disk<'h>(html: &'h mut Html, node: &NodeStatus, problems: &[Problem]) -> &'h 
 
 #[cfg(test)]
 mod tests {
-    use seawall_proto::v1::{AgentStatus, DatabaseStatus, DestinationLag, DestinationStatus, Head};
+    use seawall_proto::v1::{
+        AgentStatus, ConfiguredDestination, DatabaseStatus, DestinationLag, DestinationStatus, Head,
+    };
 
     use super::*;
 
@@ -124,12 +121,20 @@ mod tests {
             name: name.to_owned(),
             head: Some(Head { txid: 7, page_size: 4096, page_count: 256, commit_time_ms, ..Head::default() }),
             agent: "web1:/srv/app.db".to_owned(),
-            agent_status: Some(AgentStatus { state: state.to_owned(), seconds: 180, ..AgentStatus::default() }),
+            agent_status: Some(AgentStatus {
+                state: state.to_owned(),
+                seconds: 180,
+                confirmed_ms_ago: Some(0),
+                ..AgentStatus::default()
+            }),
             destinations: vec![DestinationStatus {
                 name: "s3".to_owned(),
                 state: "healthy".to_owned(),
                 lag_txids: 2,
                 lag_seconds: 4.25,
+                proven_ms_ago: Some(5000),
+                oldest_ms: NOW.0 - 60_000,
+                newest_ms: NOW.0 - 20_000,
                 ..DestinationStatus::default()
             }],
             ..DatabaseStatus::default()
@@ -147,6 +152,14 @@ mod tests {
             nodes: vec![node(1, 1300), node(2, 96)],
             databases,
             lags: vec![DestinationLag { destination: "s3".to_owned(), seconds: vec![0.0, 130.0, 9.0] }],
+            destinations: vec![ConfiguredDestination {
+                name: "s3".to_owned(),
+                url: "s3://shop-backups".to_owned(),
+                is_encrypted: false,
+                max_lag_ms: 31_000,
+                node: 1,
+            }],
+            time_ms: NOW.0,
             ..GetStatusResponse::default()
         }
     }
@@ -159,9 +172,10 @@ mod tests {
     fn it_says_what_is_safe_where() {
         let page = shown(&status(vec![database("app", "attached")]), "");
         for part in [
-            "<title>prod – Seawall</title>",
+            "<title>Safe: prod – Seawall</title>",
             "Node 1 leads, as node 2 saw it at 22:13:20 UTC",
-            "Nothing needs attention",
+            "<header><h1 class=\"safe\"><strong>Safe</strong>: 1 database, last commit in s3://shop-backups 20 s ago; ",
+            "s3://shop-backups<span class=\"quiet\"> not encrypted</span>",
             "2<span class=\"quiet\"> (this one)</span>",
             "1,204 entries behind",
             "Lag since 22:10 UTC",
@@ -187,6 +201,7 @@ mod tests {
         (destination.name, destination.last_error, destination.state) = (evil(), evil(), "failing".to_owned());
         let mut status = status(vec![database]);
         (status.cluster, status.problem, status.lags[0].destination) = (evil(), evil(), evil());
+        (status.destinations[0].name, status.destinations[0].url) = (evil(), evil());
         let node = &mut status.nodes[0];
         (node.address, node.role) = (evil(), evil());
         let page = shown(&status, "database=%22%3E%3Cscript");

@@ -34,6 +34,7 @@ use seawall_proto::MAX_MESSAGE_BYTES;
 use seawall_proto::v1::cluster_client::ClusterClient;
 use seawall_proto::v1::{GetStatusRequest, GetStatusResponse};
 use seawall_server::config::NodeConfig;
+use seawall_server::health::whole_status;
 use seawall_server::http::MakePages;
 use seawall_server::security::Access;
 use sha2::{Digest, Sha256};
@@ -42,7 +43,6 @@ use tonic::service::Routes;
 use self::document::{SCRIPT, STYLE, document};
 use self::query::Query;
 use self::visitor::{Protection, Refusal, Visitor};
-use crate::status::whole_status;
 
 /// How long the nodes may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);

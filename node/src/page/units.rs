@@ -1,20 +1,8 @@
 //! Numbers and times, for people.
 
-use indicatif::HumanCount;
 use jiff::Timestamp;
 use seawall_host::time::UnixMillis;
-
-/// A length of time, such as `1.2 s`, `42 s`, `3 min`, `5 h` or `9 days`.
-pub(super) fn lasting(seconds: f64) -> String {
-    let (minute, hour, day) = (60.0, 3600.0, 86400.0);
-    match () {
-        () if seconds < 10.0 && seconds.fract() > 0.0 => format!("{seconds:.1} s"),
-        () if seconds < 2.0 * minute => format!("{seconds:.0} s"),
-        () if seconds < 2.0 * hour => format!("{:.0} min", (seconds / minute).floor()),
-        () if seconds < 2.0 * day => format!("{:.0} h", (seconds / hour).floor()),
-        () => format!("{:.0} days", (seconds / day).floor()),
-    }
-}
+pub(super) use seawall_server::health::{count, lasting};
 
 /// That something is behind, and for how many seconds; 0 if that is not known.
 pub(super) fn behind(seconds: f64) -> String {
@@ -30,11 +18,6 @@ pub(super) fn ago(then: UnixMillis, now: UnixMillis) -> String {
 /// A time of day, as `format` has it (see [`jiff::fmt::strtime`]).
 pub(super) fn clock(time: UnixMillis, format: &str) -> String {
     Timestamp::from_millisecond(time.0).map(|time| time.strftime(format).to_string()).unwrap_or_default()
-}
-
-/// A number of things, such as `1 database` or `1,204 databases`.
-pub(super) fn count(number: u64, thing: &str) -> String {
-    format!("{} {thing}{}", HumanCount(number), if number == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

@@ -19,11 +19,10 @@ fn wait_for_agent(cluster: &Cluster, state: &str) -> Value {
 }
 
 #[test]
-fn an_agent_that_dies_is_missed_and_one_that_is_stopped_is_not() {
+fn an_agent_is_missed_whether_it_dies_or_is_stopped() {
     let (mut cluster, database) = Cluster::shipping("");
-    cluster.sync_until_done("app", "quorum", TIMEOUT);
+    wait_for("all is safe", TIMEOUT, || cluster.status().is_some_and(|status| status["verdict"] == "safe"));
     let status = wait_for_agent(&cluster, "attached");
-    assert_eq!(status["problem"], Value::Null);
     let name = status["databases"][0]["agent"]["name"].as_str().unwrap().to_owned();
     assert!(name.ends_with(&format!(":{}", database.display())), "{name}");
 
@@ -41,7 +40,9 @@ fn an_agent_that_dies_is_missed_and_one_that_is_stopped_is_not() {
     cluster.start_agent();
     cluster.sync_until_done("app", "quorum", TIMEOUT);
     assert!(cluster.take_agent().terminate(TIMEOUT).success());
-    assert_eq!(wait_for_agent(&cluster, "stopped")["problem"], Value::Null);
+    let status = wait_for_agent(&cluster, "stopped");
+    let problem = status["problem"].as_str().unwrap();
+    assert!(problem.starts_with("nothing backs up `app` any more: "), "{problem}");
     cluster.kill_node(cluster.wait_for_leader());
     cluster.wait_for_leader();
     wait_for_agent(&cluster, "stopped");
@@ -50,20 +51,23 @@ fn an_agent_that_dies_is_missed_and_one_that_is_stopped_is_not() {
 #[test]
 fn an_agent_says_whether_commits_get_to_the_cluster() {
     let (mut cluster, database) = Cluster::shipping("");
-    wait_for("all is well", TIMEOUT, || cluster.ask_agent("/healthz").starts_with("HTTP/1.1 200"));
+    wait_for("all is well", TIMEOUT, || cluster.ask_agent("/shipping").starts_with("HTTP/1.1 200"));
     wait_for("its metrics show it", TIMEOUT, || {
         cluster.ask_agent("/metrics").contains("seawall_agent_live{database=\"app\"} 1\n")
     });
     cluster.kill_node(0);
     cluster.kill_node(1);
     wait_for("the agent misses the cluster", TIMEOUT, || {
-        let health = cluster.ask_agent("/healthz");
+        let health = cluster.ask_agent("/shipping");
         health.starts_with("HTTP/1.1 503") && health.contains("the cluster has no leader")
     });
     application::write(&database, 1, Some(1));
     wait_for("a database with new commits reports it", TIMEOUT, || {
-        cluster.ask_agent("/healthz").contains("`app` is waiting for the cluster: ")
+        cluster.ask_agent("/shipping").contains(") is not shipped: it is waiting for the cluster: ")
     });
+    for probe in ["/healthz", "/readyz"] {
+        assert!(cluster.ask_agent(probe).starts_with("HTTP/1.1 200"), "a restart would not help: {probe}");
+    }
 }
 
 #[test]

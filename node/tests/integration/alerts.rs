@@ -19,13 +19,13 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 type Calls = Arc<Mutex<Vec<(String, Value)>>>;
 
 /// Takes alerts and heartbeats, but each kind of alert only at the second attempt. Those to `/moved` are redirected.
-struct Receiver {
-    url: String,
+pub struct Receiver {
+    pub url: String,
     taken: Calls,
 }
 
 impl Receiver {
-    fn start() -> Self {
+    pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let taken = Calls::default();
@@ -40,7 +40,7 @@ impl Receiver {
         Self { url, taken }
     }
 
-    fn heartbeats(&self) -> usize {
+    pub fn heartbeats(&self) -> usize {
         self.taken.lock().unwrap().iter().filter(|(path, _)| path == "/beat").count()
     }
 
@@ -59,7 +59,7 @@ impl Receiver {
         alerts.map(|alert| alert["id"].to_string()).collect()
     }
 
-    fn wait_for(&self, about: &str, state: &str, says: &str) {
+    pub fn wait_for(&self, about: &str, state: &str, says: &str) {
         let what = format!("`{says}` is told, {state}");
         wait_for(&what, TIMEOUT, || self.texts(about, state).iter().any(|text| text.contains(says)));
     }
@@ -203,7 +203,7 @@ fn the_command_line_or_the_environment_says_where_alerts_go() {
     std::fs::write(directory.path().join("seawall.yml"), yaml).unwrap();
     std::fs::write(directory.path().join("backups"), "a file where the directory should be").unwrap();
     let _process = run(directory.path(), &["--alert", &webhook]);
-    receiver.wait_for("destination/backups", "open", "backups lacks recent commits of 1 database: ");
+    receiver.wait_for("destination/backups", "open", "backups has no backup of `app.db` yet: ");
 }
 
 #[test]
@@ -228,10 +228,10 @@ fn a_restart_that_mends_a_destination_ends_its_alert() {
 
     application::create(&directory.path().join("app.db"));
     let process = run(directory.path(), &[]);
-    receiver.wait_for("destination/backups", "open", "backups lacks recent commits of 1 database: ");
+    receiver.wait_for("destination/backups", "open", "backups has no backup of `app.db` yet: ");
     receiver.wait_for("destination/backups", "open", "] still, after ");
     process.kill();
     std::fs::remove_file(in_the_way).unwrap();
     let _process = run(directory.path(), &[]);
-    receiver.wait_for("destination/backups", "resolved", "backups lacks recent commits");
+    receiver.wait_for("destination/backups", "resolved", "backups has no backup");
 }

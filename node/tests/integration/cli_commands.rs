@@ -244,16 +244,8 @@ impl Readiness for Says {
 /// A node's HTTP server with a fake readiness state.
 async fn health_server(ready: Result<(), String>) -> Server {
     seawall_host::real::install();
-    http::serve(
-        "127.0.0.1:0".parse().unwrap(),
-        None,
-        Arc::new(Says(ready)),
-        axum::Router::new(),
-        Access::open(),
-        ServeOptions::default(),
-    )
-    .await
-    .unwrap()
+    let endpoints = http::Endpoints { readiness: Some(Arc::new(Says(ready))), ..http::Endpoints::default() };
+    http::serve("127.0.0.1:0".parse().unwrap(), endpoints, Access::open(), ServeOptions::default()).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

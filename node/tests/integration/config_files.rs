@@ -211,7 +211,7 @@ fn history_is_cut_and_kept_as_each_destination_says() {
     let text = NODE.replacen(
         "upload-interval: 10s",
         "upload-size: 1MiB, level-1-interval: 1m, level-2-interval: 0s, snapshot-interval: 12h, snapshot-size: 1GB, \
-         retention: 48h, retention-snapshots: 3, retention-grace: 30m, delete: never",
+         max-lag: 1m, retention: 48h, retention-snapshots: 3, retention-grace: 30m, delete: never",
         1,
     );
     let hours = Duration::from_hours;
@@ -219,6 +219,7 @@ fn history_is_cut_and_kept_as_each_destination_says() {
     let windows = Windows {
         upload_interval: Duration::from_secs(10),
         upload_bytes: 1 << 20,
+        lag_margin: Duration::from_secs(50),
         level_one_interval: Duration::from_mins(1),
         level_two_interval: Duration::ZERO,
         snapshot_interval: hours(12),

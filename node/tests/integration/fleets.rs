@@ -57,7 +57,7 @@ fn databases_are_found_and_dropped_as_their_files_come_and_go() {
     wait_for_agent(&cluster, "tenants/us/new.db", "stopped");
     wait_for_agent(&cluster, "tenants/renamed.db", "attached");
 
-    let says = |problem: &str| cluster.ask_agent("/healthz").contains(problem);
+    let says = |problem: &str| cluster.ask_agent("/shipping").contains(problem);
     wait_for("the agent's health says which directory is missing", TIMEOUT, || says("later is not shipped: "));
     fs::create_dir(cluster.path("later")).unwrap();
     application::create(&cluster.path("later/app.db"));

@@ -14,14 +14,14 @@ const SEED: u64 = 23;
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Simulated machines, each with its own directory. The application is on the first one.
-struct Machines {
+pub struct Machines {
     directory: tempfile::TempDir,
-    addresses: Vec<String>,
-    running: Vec<Option<Process>>,
+    pub addresses: Vec<String>,
+    pub running: Vec<Option<Process>>,
 }
 
 impl Machines {
-    fn new(count: usize) -> Self {
+    pub fn new(count: usize) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let addresses = (0..count).map(|_| format!("127.0.0.1:{}", free_port())).collect();
         let machines = Self { directory, addresses, running: (0..count).map(|_| None).collect() };
@@ -30,20 +30,20 @@ impl Machines {
         machines
     }
 
-    fn folder(&self, index: usize) -> PathBuf {
+    pub fn folder(&self, index: usize) -> PathBuf {
         self.directory.path().join(format!("machine-{index}"))
     }
 
-    fn database(&self) -> PathBuf {
+    pub fn database(&self) -> PathBuf {
         self.folder(0).join("app.db")
     }
 
-    fn source(&self) -> String {
+    pub fn source(&self) -> String {
         format!("file://{}/backups/app", self.directory.path().display())
     }
 
     /// Writes the configuration of every machine, with the keys in `more`.
-    fn configure(&self, more: &str) {
+    pub fn configure(&self, more: &str) {
         let backups = self.directory.path().join("backups");
         let yaml = format!(
             "databases: [ {{ path: app.db, name: app }} ]\ndestinations: [ \"file://{}\" ]\n{more}",
@@ -54,7 +54,7 @@ impl Machines {
     }
 
     /// Lists the first `count` machines in the configuration.
-    fn list(&self, count: usize) {
+    pub fn list(&self, count: usize) {
         self.list_as(&format!("\"{}\"", self.addresses[..count].join("\", \"")));
     }
 
@@ -62,11 +62,11 @@ impl Machines {
         self.configure(&format!("machines: [ {machines} ]\nsecret: 0123456789abcdef0123456789abcdef\n"));
     }
 
-    fn start(&mut self, index: usize) {
+    pub fn start(&mut self, index: usize) {
         self.start_with(index, &[]);
     }
 
-    fn start_with(&mut self, index: usize, arguments: &[&str]) {
+    pub fn start_with(&mut self, index: usize, arguments: &[&str]) {
         let log = std::fs::File::options().create(true).append(true).open(self.log(index)).unwrap();
         let child = Command::new(env!("CARGO_BIN_EXE_seawall"))
             .arg("run")
@@ -79,7 +79,7 @@ impl Machines {
         self.running[index] = Some(Process::new(child.unwrap(), format!("machine {index}")));
     }
 
-    fn stop(&mut self, index: usize) {
+    pub fn stop(&mut self, index: usize) {
         assert!(self.running[index].take().unwrap().terminate(TIMEOUT).success(), "{}", self.log_text(index));
     }
 
@@ -92,13 +92,13 @@ impl Machines {
     }
 
     /// Runs a command on a machine, which finds everything else in its configuration.
-    fn command(&self, index: usize, arguments: &[&str]) -> std::process::Output {
+    pub fn command(&self, index: usize, arguments: &[&str]) -> std::process::Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_seawall"));
         command.args(arguments).current_dir(self.folder(index)).output().unwrap()
     }
 
     /// What `seawall status` prints on machine `index`.
-    fn status(&self, index: usize, arguments: &[&str]) -> Value {
+    pub fn status(&self, index: usize, arguments: &[&str]) -> Value {
         let output = self.command(index, &[&["status", "--json"], arguments].concat());
         serde_json::from_slice(&output.stdout).unwrap_or_default()
     }
@@ -126,7 +126,7 @@ impl Machines {
         synced.split_whitespace().skip_while(|word| *word != "lineage").nth(1).unwrap().to_owned()
     }
 
-    fn restored(&self, index: usize, arguments: &[&str]) -> Contents {
+    pub fn restored(&self, index: usize, arguments: &[&str]) -> Contents {
         let copy = self.folder(index).join("copy.db");
         let arguments = [&["restore", "--force", "-o", "copy.db"], arguments].concat();
         stdout(&self.command(index, &arguments));

@@ -39,6 +39,7 @@ mod fanout_s3;
 mod fanout_uploads;
 mod fleets;
 mod greedy_callers;
+mod health;
 mod json_output;
 mod lineages;
 mod litestream_import;

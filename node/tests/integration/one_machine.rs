@@ -137,7 +137,7 @@ fn a_destination_that_cannot_work_is_one_error_for_all_databases() {
     let _process = run(directory.path(), &[]);
     wait_for("uploads of both databases fail", TIMEOUT, || {
         let status = Command::new(env!("CARGO_BIN_EXE_seawall")).arg("status").current_dir(directory.path()).output();
-        String::from_utf8_lossy(&status.unwrap().stdout).contains("blocked lacks recent commits of 2 databases")
+        String::from_utf8_lossy(&status.unwrap().stdout).contains("blocked has no backup of a.db, b.db yet: file://")
     });
     let log = std::fs::read_to_string(directory.path().join("run.log")).unwrap();
     let errors: Vec<&str> = log.lines().filter(|line| line.contains("ERROR")).collect();

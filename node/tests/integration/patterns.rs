@@ -71,7 +71,7 @@ fn a_new_release_is_searched_but_a_link_in_it_is_not_followed() {
         fs::read_to_string(machine.join("run.log")).unwrap().contains("skipping a symbolic link")
     });
     assert!(!seawall_in(&machine, &["sync", "b.db"]).status.success());
-    assert!(process.terminate(TIMEOUT).success());
+    assert_eq!(process.terminate(TIMEOUT).code(), Some(3), "b.db is not backed up any more");
     assert_eq!(backed_up(root.path(), "b.db"), Some(2), "nothing was read through the link");
 }
 

@@ -321,25 +321,10 @@ async fn messages_that_are_too_large_or_no_messages_are_refused_and_the_node_goe
 #[tokio::test]
 async fn metrics_are_put_together_once_a_second_however_often_they_are_asked_for() {
     seawall_host::real::install();
-    struct Ready;
-    impl seawall_node::http::Readiness for Ready {
-        fn ready(&self) -> Result<(), String> {
-            Ok(())
-        }
-    }
-    let metrics = seawall_node::http::Metrics::install().unwrap();
+    let metrics = Some(seawall_node::http::Metrics::install().unwrap());
+    let endpoints = seawall_node::http::Endpoints { metrics, ..Default::default() };
     let address = "127.0.0.1:0".parse().unwrap();
-    let options = ServeOptions::default();
-    let server = seawall_node::http::serve(
-        address,
-        Some(metrics.clone()),
-        Arc::new(Ready),
-        axum::Router::new(),
-        Access::open(),
-        options,
-    )
-    .await
-    .unwrap();
+    let server = seawall_node::http::serve(address, endpoints, Access::open(), ServeOptions::default()).await.unwrap();
     let Address::Tcp(address) = server.address() else { panic!() };
     let counter = metrics::counter!("test_renders_total");
     let ask = async |host: &str| {

@@ -145,7 +145,7 @@ fn a_deploy_to_another_disk_loses_nothing_acknowledged_and_the_old_machine_is_to
     assert_eq!(deployment.restore(&[]), Ok(15));
 
     // The old machine still uploads what it has, and then ends.
-    assert!(old.process.terminate(Duration::from_secs(15)).success());
+    assert_eq!(old.process.terminate(Duration::from_secs(15)).code(), Some(3));
     let history = String::from_utf8(seawall(["history", &deployment.url()]).stdout).unwrap();
     let lineage = history.split_whitespace().nth(2).unwrap().trim_end_matches(',');
     assert_eq!(deployment.restore(&["--lineage", lineage]), Ok(12), "{history}");
@@ -171,7 +171,7 @@ fn who_takes_over_and_dies_before_it_writes_leaves_everything_as_it_was() {
     let old = deployment.join("first");
     old.write(1);
     assert!(old.sync().unwrap_err().contains("took over"));
-    assert!(old.process.terminate(TIMEOUT).success());
+    assert_eq!(old.process.terminate(TIMEOUT).code(), Some(3));
 
     let next = deployment.join("third");
     assert_eq!(read_commits(&next.database()), 14, "everything that is there, promised or not");
@@ -198,7 +198,8 @@ fn of_two_that_take_over_at_once_one_is_told() {
     old.write(1);
     assert!(old.sync().is_err());
     // The next machine continues with the same history, although the other one has also uploaded.
-    assert!(both.map(|machine| machine.process.terminate(TIMEOUT).success()) == [true; 2]);
+    let ended = both.map(|machine| machine.process.terminate(TIMEOUT).code());
+    assert_eq!(ended, synced.map(|receipt| Some(if receipt.is_ok() { 0 } else { 3 })));
     assert_eq!(read_commits(&deployment.join("fourth").database()), kept);
 }
 

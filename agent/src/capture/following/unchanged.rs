@@ -36,7 +36,7 @@ impl BetweenCheckpoints {
 
 impl Capture {
     /// Fails if the file at the path is no longer the one that was opened.
-    pub(super) fn check_identity(&self) -> Result<(), CaptureError> {
+    pub(in crate::capture) fn check_identity(&self) -> Result<(), CaptureError> {
         if mutant("replaced-database-not-noticed") {
             return Ok(());
         }

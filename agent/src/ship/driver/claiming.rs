@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use seawall_host::probe::sometimes;
-use seawall_host::{random, time};
+use seawall_host::time::Instant;
+use seawall_host::{random, task, time};
 use seawall_proto::checksum::Checksum;
 use seawall_proto::position::Epoch;
 use seawall_proto::state::PageVector;
@@ -65,7 +66,8 @@ impl Driver {
                         other_copy::describe(&self.config.name, &other, request.last_state.as_ref()),
                     );
                     self.shared.end_turn();
-                    time::sleep(random::jitter(self.refusals.next_wait())).await;
+                    let pause = random::jitter(self.refusals.next_wait());
+                    self.pause(file, pause).await?;
                     return Err(End::OtherCopy);
                 }
                 Ok(Outcome::Held(held)) if before.0 > 0 && held.epoch > before.0 => {
@@ -96,8 +98,21 @@ impl Driver {
             };
             request.reached = None;
             self.set(DatabaseState::Claiming, problem);
-            time::sleep(random::jitter(CLAIM_PAUSE)).await;
+            self.pause(file, random::jitter(CLAIM_PAUSE)).await?;
         }
+    }
+
+    /// Waits before `file` is claimed again. Ends early if somebody deletes or replaces it.
+    async fn pause(&self, file: LocalCopy, duration: Duration) -> Result<(), End> {
+        let end = Instant::now() + duration;
+        while Instant::now() < end {
+            time::sleep_until(end.min(Instant::now() + CLAIM_PAUSE)).await;
+            let path = self.config.path.clone();
+            if task::blocking(move || file.is_gone_from(&path)).await.unwrap_or(false) {
+                return Err(End::OtherCopy);
+            }
+        }
+        Ok(())
     }
 
     /// Remembers that the cluster follows another file than this one, unless it may be the wrong cluster.

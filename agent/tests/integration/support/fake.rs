@@ -414,6 +414,10 @@ impl Ingest for Node {
         Ok(Response::new(v1::ReleaseResponse { outcome: Some(outcome), cluster: self.cluster() }))
     }
 
+    async fn report(&self, _request: Request<v1::AttendRequest>) -> Result<Response<v1::ReportResponse>, Status> {
+        Ok(Response::new(v1::ReportResponse {}))
+    }
+
     async fn attend(&self, _request: Request<v1::AttendRequest>) -> Result<Response<Self::AttendStream>, Status> {
         let (attendant, words) = mpsc::channel(16);
         let mut state = self.state.lock();

@@ -28,7 +28,9 @@ use super::space::{ClusterSpace, DiskSpace, voter_ids};
 use super::types::Member;
 use super::watch_membership::Dismissal;
 use super::{ConfiguredNode, Raft, holdings};
-use crate::state::{Applied, ClusterView, DatabaseView, Leadership, MemberView, RemovedDatabase, Role, SegmentRecord};
+use crate::state::{
+    Applied, ClusterView, DatabaseHead, DatabaseView, Leadership, MemberView, RemovedDatabase, Role, SegmentRecord,
+};
 use crate::store::image_blobs::{ImageBlobs, RequiredState};
 
 /// A handle; clones share the replica.
@@ -60,6 +62,19 @@ impl Replica {
     /// Every database known here, in the order of names.
     pub fn databases(&self) -> Vec<DatabaseName> {
         self.parts.live.lock().cluster.databases().keys().cloned().collect()
+    }
+
+    /// The same, each with its newest state and the agent that ships it. This is cheaper than [`Replica::database`].
+    pub fn heads(&self) -> Vec<DatabaseHead> {
+        let inner = self.parts.live.lock();
+        let databases = inner.cluster.databases().iter();
+        let heads = databases.map(|(name, database)| DatabaseHead {
+            name: name.clone(),
+            lineage: Lineage(database.head.lineage),
+            txid: Txid(database.head.txid),
+            agent_id: database.agent_id,
+        });
+        heads.collect()
     }
 
     /// Whether this node is a witness: it votes and keeps the log, but no databases.

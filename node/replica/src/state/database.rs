@@ -263,6 +263,10 @@ impl DatabaseState {
             known.detached = (known.detached && news.watermark <= known.watermark) || news.detached;
             known.ahead = news.ahead.or(known.ahead).filter(|_| known.detached);
             known.watermark = known.watermark.max(news.watermark);
+            known.newest_ms = known.newest_ms.max(news.newest_ms);
+            if known.oldest_ms == 0 {
+                known.oldest_ms = news.oldest_ms;
+            }
             known.level_one = newer(known.level_one, news.level_one);
             known.level_two = newer(known.level_two, news.level_two);
             if news.snapshot > known.snapshot {

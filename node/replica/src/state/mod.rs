@@ -23,4 +23,4 @@ pub use open_segment::OpenSegment;
 pub use removal::RemovedDatabase;
 pub use retention::{is_below, raised, starts};
 pub use segment_record::SegmentRecord;
-pub use view::{ClusterView, DatabaseView, Leadership, MemberView, Role};
+pub use view::{ClusterView, DatabaseHead, DatabaseView, Leadership, MemberView, Role};

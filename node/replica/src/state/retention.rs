@@ -27,6 +27,7 @@ impl DatabaseState {
         if decree.lineage != known.lineage {
             return;
         }
+        known.oldest_ms = known.oldest_ms.max(decree.oldest_ms);
         for to in &decree.floors {
             if !highest(known, to.lineage).is_some_and(|highest| is_within(to, &highest)) {
                 continue;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Epoch, Lineage, Txid};
 use seawall_proto::v1;
 
@@ -67,6 +68,19 @@ impl DatabaseView {
     pub fn has_newest_state(&self) -> bool {
         self.head.txid > 0 && self.lost_txid().is_none()
     }
+}
+
+/// How far a database is, and who ships it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DatabaseHead {
+    /// The database.
+    pub name: DatabaseName,
+    /// Its current lineage.
+    pub lineage: Lineage,
+    /// Its newest committed transaction.
+    pub txid: Txid,
+    /// As [`DatabaseView::agent_id`].
+    pub agent_id: u64,
 }
 
 /// Who leads, as this node sees it.

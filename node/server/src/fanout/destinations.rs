@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use seawall_destination::{NameKey, NamedDestination};
+use seawall_proto::v1;
+use seawall_replica::state::DatabaseView;
 use tokio::sync::Notify;
 
 use super::CommittedLog;
@@ -66,6 +68,16 @@ impl Destinations {
 /// [`DestinationProgress::url_checksum`](seawall_proto::v1::DestinationProgress::url_checksum); never 0.
 pub(super) fn url_checksum(destination: &NamedDestination) -> u32 {
     crc32c::crc32c(destination.destination.url().trim_end_matches('/').as_bytes()).max(1)
+}
+
+/// What the cluster has agreed that `destination` has of a database; `None` if that is about another lineage or URL.
+pub(crate) fn agreed_progress<'a>(
+    view: &'a DatabaseView,
+    destination: &NamedDestination,
+) -> Option<&'a v1::DestinationProgress> {
+    let progress = view.destinations.get(&destination.name)?;
+    let is_same_url = [0, url_checksum(destination)].contains(&progress.url_checksum);
+    (progress.lineage == view.head.lineage && is_same_url).then_some(progress)
 }
 
 /// Whether these are clones of each other.

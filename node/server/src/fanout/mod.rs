@@ -46,6 +46,7 @@ mod visible;
 pub(crate) use copy_status::shown_label;
 pub use copy_status::{CopyStatus, NotedCopy};
 pub use destinations::Destinations;
+pub(crate) use destinations::agreed_progress;
 pub use image_source::{ImageSource, Merged, PageHashes};
 pub use inherited::Inherited;
 pub use log::{CommittedLog, LogChanges, Pin};

@@ -9,6 +9,7 @@ use seawall_destination::NamedDestination;
 use seawall_host::backoff::Backoff;
 use seawall_host::time::{self, UnixMillis};
 use seawall_proto::database_name::DatabaseName;
+use seawall_proto::position::Txid;
 use seawall_proto::v1;
 use seawall_proto::v1::command::Command;
 use tokio::sync::Notify;
@@ -59,6 +60,7 @@ impl Reporter {
         retention_due: UnixMillis,
         urgent: bool,
     ) {
+        let newest_ms = self.commit_time_ms(database, progress);
         let message = v1::DestinationProgress {
             database: database.to_string(),
             destination: destination.name.clone(),
@@ -74,6 +76,8 @@ impl Reporter {
             floors: Vec::new(),
             retention_due_ms: retention_due.0,
             url_checksum: url_checksum(destination),
+            newest_ms,
+            oldest_ms: newest_ms,
         };
         let mut pending = self.pending();
         if pending.forgotten.contains(&destination.name) {
@@ -84,6 +88,18 @@ impl Reporter {
         pending.urgent |= urgent;
         drop(pending);
         self.wake.notify_one();
+    }
+
+    /// When the state at the watermark was committed; 0 if there is none, or if the log no longer says.
+    fn commit_time_ms(&self, database: &DatabaseName, progress: UploadProgress) -> i64 {
+        let UploadProgress { lineage, watermark, .. } = progress;
+        let head = self.log.database(database).map(|view| view.head).filter(|head| head.txid == watermark.0);
+        let logged = || {
+            let before = Txid(watermark.0.checked_sub(1)?);
+            let record = self.log.segments(database, lineage, before, 1).pop();
+            record.filter(|record| record.first <= watermark).map(|record| record.commit_time_ms)
+        };
+        head.map(|head| head.commit_time_ms).or_else(logged).unwrap_or_default()
     }
 
     /// Detaches these destinations, instead of those that are still pending.

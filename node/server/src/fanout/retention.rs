@@ -36,6 +36,13 @@ pub(super) struct FloorChange {
     pub(super) next: Option<UnixMillis>,
 }
 
+/// When the oldest state of the current lineage was committed that stays after these `changes`; `None` if no snapshot
+/// has expired.
+pub(super) fn oldest_time(listed: &ListedHistory<'_>, changes: &[(v1::Floors, FloorChange)]) -> Option<UnixMillis> {
+    let (_, change) = changes.iter().find(|(floors, _)| floors.lineage == listed.newest.0)?;
+    listed.times.get(&(listed.newest, Txid(change.floors.snapshot))).copied()
+}
+
 /// What the decision is based on.
 pub(super) struct ListedHistory<'a> {
     /// All objects of the database at the destination.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use seawall_host::probe::mutant;
 use seawall_host::time::{Instant, UnixMillis};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Lineage, Txid};
@@ -23,9 +24,17 @@ pub enum UploadState {
     /// It exceeded its share of the disk, so nodes keep no log for it. It continues with one object that has all
     /// changes since its watermark; retries of that never end. The single transactions in between will be missing.
     Detached,
+    /// Another cluster has taken the database over there. A restore of the newest state leaves out later uploads.
+    Fenced,
 }
 
 impl UploadState {
+    /// The state with this name; `None` if this version does not know it.
+    pub fn named(name: &str) -> Option<Self> {
+        let all = [Self::Healthy, Self::Lagging, Self::Failing, Self::Detached, Self::Fenced];
+        all.into_iter().find(|state| state.as_str() == name)
+    }
+
     /// Its name in status and metrics.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -33,6 +42,7 @@ impl UploadState {
             Self::Lagging => "lagging",
             Self::Failing => "failing",
             Self::Detached => "detached",
+            Self::Fenced => "fenced",
         }
     }
 }
@@ -175,8 +185,12 @@ impl UploaderState {
     pub(super) fn status(&self, now: Instant) -> UploadStatus {
         let state = self.state().clone();
         let waiting = state.pending_since.map_or(Duration::ZERO, |since| now - since);
-        let last_error = state.fenced_off.or(state.window_error).or(state.merge_error);
-        let condition = if state.detached {
+        let fenced_off = state.fenced_off.filter(|_| !mutant("fenced-uploads-count"));
+        let is_fenced = fenced_off.is_some();
+        let last_error = fenced_off.or(state.window_error).or(state.merge_error);
+        let condition = if is_fenced {
+            UploadState::Fenced
+        } else if state.detached {
             UploadState::Detached
         } else if last_error.is_some() {
             UploadState::Failing

@@ -19,7 +19,7 @@ use seawall_replica::state::is_below;
 
 use super::CommittedLog;
 use super::recovery_mark::check_recovery_mark;
-use super::retention::{FloorChange, ListedHistory, after, judge_all, wanted};
+use super::retention::{FloorChange, ListedHistory, after, judge_all, oldest_time, wanted};
 use crate::failures::Failures;
 use crate::restore::{DestinationSource, SourceObject, borrowed, lineages, list_segments, time_of_state};
 
@@ -136,8 +136,10 @@ impl Sweeper {
         let judged = Arc::clone(&objects);
         let retention = self.named.retention.clone();
         let (newest, floors) = (Lineage(known.lineage), known.floors.clone());
-        let changes = task::blocking(move || {
-            judge_all(&ListedHistory { objects: &judged, times: &times, newest, now }, &retention, &floors)
+        let (oldest, changes) = task::blocking(move || {
+            let listed = ListedHistory { objects: &judged, times: &times, newest, now };
+            let changes = judge_all(&listed, &retention, &floors);
+            (oldest_time(&listed, &changes), changes)
         })
         .await?;
         if mutant("deleted-before-decreed") {
@@ -146,14 +148,17 @@ impl Sweeper {
             self.delete(database, paths).await?;
         }
         let done = complete && deleted.is_ok();
-        self.decree(database, &known, changes, &waiting, done, now).await?;
+        let decree = self.decree(database, &known, changes, &waiting, done, now);
+        let decree = v1::RetentionDecree { oldest_ms: oldest.unwrap_or_default().0, ..decree };
+        let command = v1::ProgressCommand { retention: vec![decree], ..v1::ProgressCommand::default() };
+        self.log.propose(v1::Command { command: Some(Command::Progress(command)) }).await?;
         Ok(deleted?)
     }
 
-    /// Proposes the floors that may rise, and when to look again. A lineage's floors stay while objects below them wait
+    /// The floors that may rise, and when to look again. A lineage's floors stay while objects below them wait
     /// for their grace period to end (`waiting`), because each rise restarts that period. Unless all times are known
     /// and all deletions succeeded (`done`), the next look comes soon.
-    async fn decree(
+    fn decree(
         &self,
         database: &DatabaseName,
         known: &v1::DestinationProgress,
@@ -161,7 +166,7 @@ impl Sweeper {
         waiting: &[(ObjectName, u64)],
         done: bool,
         now: UnixMillis,
-    ) -> Result<(), SweepError> {
+    ) -> v1::RetentionDecree {
         let grace = self.named.retention.grace;
         let soonest = after(now, self.interval);
         let mut due: Vec<UnixMillis> = if done { Vec::new() } else { vec![soonest] };
@@ -177,7 +182,7 @@ impl Sweeper {
             }
         }
         let mark = |mark: Option<v1::LevelMark>| mark.unwrap_or_default().txid;
-        let decree = v1::RetentionDecree {
+        v1::RetentionDecree {
             database: database.to_string(),
             destination: self.named.name.clone(),
             lineage: known.lineage,
@@ -187,10 +192,8 @@ impl Sweeper {
             level_two: mark(known.level_two),
             floors: raised,
             retention_due_ms: due.into_iter().min().map_or(0, |due| due.max(soonest).0),
-        };
-        let command = v1::ProgressCommand { retention: vec![decree], ..v1::ProgressCommand::default() };
-        self.log.propose(v1::Command { command: Some(Command::Progress(command)) }).await?;
-        Ok(())
+            ..v1::RetentionDecree::default()
+        }
     }
 
     async fn delete(&self, database: &DatabaseName, paths: Vec<String>) -> Result<(), DestinationError> {

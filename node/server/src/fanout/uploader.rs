@@ -382,7 +382,7 @@ impl Uploader {
     /// Reports `progress` to the cluster, which bases receipts and retention on it. An uploader that is fenced off
     /// reports nothing.
     fn report(&self, progress: UploadProgress, urgent: bool) {
-        if self.context.is_fenced_off() {
+        if self.context.is_fenced_off() && !mutant("fenced-uploads-count") {
             return;
         }
         let UploadLimits { destination, .. } = &*self.context.limits;

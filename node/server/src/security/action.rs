@@ -132,6 +132,7 @@ pub const RULES: &[Rule] = &[
     rule("/seawall.v1.Ingest/GetClusterTime", Requirement::Token, Scope::Nothing),
     rule("/seawall.v1.Ingest/Release", Requirement::Action(Action::Write), Scope::Database),
     rule("/seawall.v1.Ingest/Attend", Requirement::Action(Action::Write), Scope::Nothing),
+    rule("/seawall.v1.Ingest/Report", Requirement::Action(Action::Write), Scope::Nothing),
     rule("/seawall.v1.Restore/Describe", Requirement::Action(Action::Restore), Scope::Database).audited("restore"),
     rule("/seawall.v1.Restore/ReadObject", Requirement::Action(Action::Restore), Scope::Database).audited("restore"),
     rule("/seawall.v1.Restore/ListBackups", Requirement::Action(Action::Restore), Scope::Databases),

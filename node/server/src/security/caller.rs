@@ -137,7 +137,8 @@ impl Caller {
         self.0.access.audit.refused(self.client(), &self.actor(), audit_event);
     }
 
-    fn client(&self) -> Client {
+    /// Who the caller is, when something is shared out between callers.
+    pub(crate) fn client(&self) -> Client {
         self.0.identity.client(self.0.connection.as_ref().and_then(Connection::address), None)
     }
 

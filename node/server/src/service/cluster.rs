@@ -2,9 +2,11 @@
 //! and those that it reaches see it, and changes the membership.
 
 mod following;
+mod monitor;
 mod operations;
 mod removal;
 mod survey;
+mod unshipped;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,22 +15,28 @@ use std::time::Duration;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use prost::Message;
+use seawall_destination::NamedDestination;
 use seawall_host::net::{Channel, ChannelOptions, Credentials};
+use seawall_host::probe::mutant;
 use seawall_host::task::{OwnedTask, spawn_owned};
-use seawall_host::time;
+use seawall_host::time::{self, Instant, UnixMillis};
 use seawall_proto::database_name::{DatabaseName, InvalidDatabaseName};
+use seawall_proto::position::{Lineage, Txid};
 use seawall_proto::v1::cluster_client::ClusterClient;
 use seawall_proto::v1::remove_database_response;
 use seawall_proto::{MAX_MESSAGE_BYTES, v1};
 use seawall_replica::consensus::Replica;
 use seawall_replica::membership::{majority, no_majority};
-use seawall_replica::state::{ClusterView, Role};
+use seawall_replica::state::{ClusterView, DatabaseView, Role};
 use tonic::{Request, Response, Status};
 
 use self::following::follow_lists;
+use self::monitor::Monitor;
 use self::operations::{Operations, not_now};
 use self::removal::audit_removal;
-use crate::fanout::{FanoutHandle, UploadState, UploadStatus};
+use self::unshipped::{merge_unshipped, unshipped};
+use crate::fanout::{FanoutHandle, UploadState, UploadStatus, agreed_progress};
+use crate::health::Evidence;
 use crate::security::Caller;
 use crate::service::admission::Admission;
 use crate::service::ingest::Streams;
@@ -39,10 +47,9 @@ const PAGE_BYTES: usize = MAX_MESSAGE_BYTES / 4;
 /// How long another node may take to report its status.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The nodes of the cluster with their addresses, the voters among them, and which one this is.
+/// The nodes of the cluster with their addresses, and the voters among them.
 #[derive(Clone, Debug)]
 struct Layout {
-    own: u64,
     members: Vec<(u64, String)>,
     voters: Vec<u64>,
     /// Whether the cluster has been initialized. Until then, all listed nodes count as voters.
@@ -58,7 +65,7 @@ impl Layout {
         if !is_formed {
             voters = cluster.members.iter().map(|member| member.id).collect();
         }
-        Self { own: cluster.id, members, voters, is_formed }
+        Self { members, voters, is_formed }
     }
 
     /// Whether a node answers, but votes no more: a voter only says that it is a learner once it has lost its data.
@@ -74,7 +81,10 @@ pub struct ClusterService {
     admission: Arc<Admission>,
     quotas: Arc<Quotas>,
     operations: Arc<Operations>,
-    _following: Option<OwnedTask>,
+    /// Set if the membership follows the configurations.
+    following: Option<OwnedTask>,
+    monitor: Arc<Monitor>,
+    _monitoring: OwnedTask,
     streams: Arc<Streams>,
     /// Its credentials for other nodes.
     credentials: Option<Arc<dyn Credentials>>,
@@ -95,13 +105,16 @@ impl ClusterService {
     ) -> Arc<Self> {
         let operations = Arc::new(Operations::new(replica.clone(), fanout.clone()));
         let following = follows_lists.then(|| spawn_owned(follow_lists(Arc::clone(&operations), replica.clone())));
+        let monitor = Arc::new(Monitor::new(replica.clone(), fanout.clone(), Arc::clone(&streams)));
         Arc::new(Self {
             replica,
             fanout,
             admission,
             quotas,
             operations,
-            _following: following,
+            following,
+            _monitoring: spawn_owned(Arc::clone(&monitor).run()),
+            monitor,
             streams,
             credentials,
             channels: Mutex::default(),
@@ -125,6 +138,17 @@ impl ClusterService {
         Some(channel)
     }
 
+    /// The page of the status that has the databases from index `from` on; with `local_only`, as this node alone sees
+    /// it.
+    async fn status(&self, from: u64, local_only: bool) -> v1::GetStatusResponse {
+        if from == 0 {
+            self.monitor.refresh().await;
+        }
+        let cluster = self.replica.cluster();
+        let own = self.own_view(&cluster, from);
+        if local_only { own } else { self.ask_others(&cluster, own, from).await }
+    }
+
     /// The status of the cluster, merged from `own`, this node's view, and those of the others that answer. It has the
     /// databases from index `from` on.
     async fn ask_others(&self, cluster: &ClusterView, own: v1::GetStatusResponse, from: u64) -> v1::GetStatusResponse {
@@ -143,6 +167,13 @@ impl ClusterService {
         if let Some(problem) = &cluster.problem {
             status.problem.clone_from(problem);
         }
+        if status.leader == 0 {
+            status.leaderless_ms = in_ms(self.monitor.leaderless_for());
+        }
+        for node in status.nodes.iter_mut().filter(|node| !node.reachable) {
+            let member = cluster.members.iter().find(|member| member.id == node.id);
+            node.silent_ms = member.and_then(|member| member.last_answer).map_or(0, in_ms);
+        }
         status
     }
 
@@ -160,24 +191,25 @@ impl ClusterService {
             reachable: true,
             disk_free: space.free,
             disk_reserve: space.reserve,
+            silent_ms: 0,
         };
         let refused = self.admission.refuses().filter(|_| cluster.role == Role::Leader);
         let refused = refused.map(|refused| format!("appends are refused: {refused}"));
-        let configured = self.fanout.destinations().names();
-        let uploads = self.fanout.status();
+        let (configured, uploads) = (self.fanout.destinations().list(), self.fanout.status());
+        let (reports, now) = (self.streams.connected_agents.reports(), Instant::now());
         let describe = |name: &DatabaseName| {
             let view = self.replica.database(name)?;
             let uploads = &uploads[uploads.partition_point(|upload| upload.database < *name)..];
-            let mut destinations: Vec<v1::DestinationStatus> =
-                uploads.iter().take_while(|upload| upload.database == *name).map(from_upload).collect();
-            if destinations.is_empty() {
-                let known = view.destinations.values().filter(|known| configured.contains(&known.destination));
-                destinations = known.map(from_progress(&view.head)).collect();
-            }
-            for destination in &mut destinations {
-                destination.verification = view.verifications.get(&destination.name).cloned();
-            }
-            let agent_status = self.streams.agent(name, view.agent_id);
+            let uploads = &uploads[..uploads.partition_point(|upload| upload.database == *name)];
+            let destinations = configured.iter().map(|named| self.at_destination(name, &view, named, uploads));
+            let destinations = destinations.collect();
+            let confirmed = self.monitor.with_evidence(name, Lineage(view.head.lineage), Evidence::confirmed);
+            let waits_for = reports.get(&view.agent_id).into_iter().flatten().find_map(|it| it.waits_for(name));
+            let agent_status = self.streams.agent(name, view.agent_id).map(|agent| v1::AgentStatus {
+                confirmed_ms_ago: confirmed.map(|moment| moment.ms_ago(now)),
+                waits_for: waits_for.unwrap_or_default().to_owned(),
+                ..agent
+            });
             Some(v1::DatabaseStatus {
                 name: name.to_string(),
                 // Only the next agent needs to know where in the WAL this one was.
@@ -200,6 +232,7 @@ impl ClusterService {
                 databases.push(database);
             }
         }
+        let (unshipped, more_unshipped) = if from == 0 { unshipped(&reports, &self.replica) } else { (Vec::new(), 0) };
         v1::GetStatusResponse {
             cluster: cluster.name.clone(),
             leader: cluster.leader.unwrap_or_default(),
@@ -209,8 +242,45 @@ impl ClusterService {
             next: if next < names.len() { next as u64 } else { 0 },
             quotas: if from == 0 { self.quotas.status() } else { Vec::new() },
             lags: if from == 0 { self.lags() } else { Vec::new() },
-            unshipped: if from == 0 { self.streams.unshipped() } else { Vec::new() },
+            unshipped,
+            more_unshipped,
+            destinations: configured.iter().map(|named| as_configured(named, cluster.id)).collect(),
+            absent: self.absent(cluster),
+            time_ms: self.replica.cluster_time().unwrap_or_else(UnixMillis::now).0,
+            leaderless_ms: 0,
         }
+    }
+
+    /// The status of a database at one destination. `uploads` are the leader's for that database.
+    fn at_destination(
+        &self,
+        database: &DatabaseName,
+        view: &DatabaseView,
+        destination: &NamedDestination,
+        uploads: &[UploadStatus],
+    ) -> v1::DestinationStatus {
+        let nothing = v1::DestinationProgress { destination: destination.name.clone(), ..Default::default() };
+        // Only the agreed watermark is evidence. An uploader's own also counts what it uploads after a takeover.
+        let agreed = agreed_progress(view, destination).unwrap_or(&nothing);
+        let proven =
+            self.monitor.with_evidence(database, Lineage(view.head.lineage), |it| it.proven(Txid(agreed.watermark)));
+        let upload = uploads.iter().find(|upload| upload.destination == destination.name);
+        v1::DestinationStatus {
+            proven_ms_ago: proven.map(|moment| moment.ms_ago(Instant::now())),
+            oldest_ms: agreed.oldest_ms,
+            newest_ms: agreed.newest_ms,
+            verification: view.verifications.get(&destination.name).cloned(),
+            ..upload.map_or_else(|| from_progress(&view.head)(agreed), from_upload)
+        }
+    }
+
+    /// The addresses of the machines on this node's list that do not vote, if the membership follows that list.
+    fn absent(&self, cluster: &ClusterView) -> Vec<String> {
+        if self.following.is_none() || mutant("absent-machines-are-fine") {
+            return Vec::new();
+        }
+        let votes = |id: u64| cluster.members.iter().any(|member| member.id == id && member.is_voter);
+        self.replica.listed().iter().filter(|node| !votes(node.id)).map(|node| node.address.clone()).collect()
     }
 
     /// How far behind the destinations have been since this node leads.
@@ -231,8 +301,23 @@ fn from_upload(upload: &UploadStatus) -> v1::DestinationStatus {
         last_error: upload.last_error.clone().unwrap_or_default(),
         last_success_ms: upload.last_success.map_or(0, |at| at.0),
         backlog_bytes: upload.backlog_bytes,
-        verification: None,
+        ..v1::DestinationStatus::default()
     }
+}
+
+/// A destination in the configuration of `node`.
+fn as_configured(named: &NamedDestination, node: u64) -> v1::ConfiguredDestination {
+    v1::ConfiguredDestination {
+        name: named.name.clone(),
+        url: named.destination.url().to_owned(),
+        is_encrypted: named.destination.encryption().is_some(),
+        max_lag_ms: in_ms(named.windows.max_lag()),
+        node,
+    }
+}
+
+fn in_ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// A destination's status, from the replicated state alone.
@@ -293,14 +378,21 @@ fn merge(
     // A leader reports a problem of its own: it refuses appends for lack of space.
     let mut refused = std::mem::take(&mut own.problem);
     let unformed = if leader.is_none() { std::mem::take(&mut refused) } else { String::new() };
-    if let Some(leader) = leader
-        && leader != layout.own
-        && let Some((_, Some(answer))) = answers.into_iter().find(|(id, _)| *id == leader)
-    {
-        (own.databases, own.next, own.lags) = (answer.databases, answer.next, answer.lags);
-        own.unshipped = answer.unshipped;
-        refused = answer.problem;
+    let emptied = own.nodes.iter().filter(|node| layout.is_emptied(node));
+    own.absent.extend(emptied.map(|node| node.address.clone()));
+    for (id, answer) in answers.into_iter().filter_map(|(id, answer)| Some((id, answer?))) {
+        merge_unshipped(&mut own, &answer);
+        own.absent.extend(answer.absent);
+        own.destinations.extend(answer.destinations);
+        if Some(id) == leader {
+            (own.databases, own.next, own.lags) = (answer.databases, answer.next, answer.lags);
+            refused = answer.problem;
+        }
     }
+    own.absent.sort();
+    own.absent.dedup();
+    own.destinations.sort_by_key(|destination| (destination.name.clone(), Some(destination.node) != leader));
+    own.destinations.dedup_by(|one, other| one.name == other.name);
     own.problem = if reachable < needed && own.nodes.iter().any(|node| layout.is_emptied(node)) {
         no_majority_with_data(layout.voters.len(), &lost)
     } else if reachable < needed {
@@ -334,15 +426,11 @@ impl v1::cluster_server::Cluster for ClusterService {
         request: Request<v1::GetStatusRequest>,
     ) -> Result<Response<v1::GetStatusResponse>, Status> {
         let caller = Caller::of(&request)?;
-        let cluster = self.replica.cluster();
         let v1::GetStatusRequest { local_only, from } = request.into_inner();
-        let mut own = self.own_view(&cluster, from);
-        if !caller.may_administer() {
-            own.quotas.clear();
-        }
-        let mut status = if local_only { own } else { self.ask_others(&cluster, own, from).await };
+        let mut status = self.status(from, local_only).await;
         caller.retain(&mut status.databases, |database| &database.name);
         if !caller.may_administer() {
+            status.quotas.clear();
             caller.retain(&mut status.unshipped, |file| &file.name);
         }
         Ok(Response::new(status))
@@ -388,7 +476,7 @@ mod tests {
 
     fn layout() -> Layout {
         let members = (1..=3).map(|id| (id, format!("127.0.0.1:740{id}"))).collect();
-        Layout { own: 1, members, voters: vec![1, 2, 3], is_formed: true }
+        Layout { members, voters: vec![1, 2, 3], is_formed: true }
     }
 
     fn view(id: u64, role: &str, term: u64, database: &str) -> v1::GetStatusResponse {

@@ -13,6 +13,7 @@ mod page_hashes;
 mod peer_hashes;
 mod receipt;
 mod release;
+mod report;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -46,6 +47,7 @@ pub use self::copy_rules::is_same_place;
 use self::copy_rules::{displaced_by, is_same_file, numbered};
 pub(crate) use self::receipt::receipt;
 use self::receipt::{invalid, not_leader};
+pub(crate) use self::report::Report;
 pub use self::streams::Streams;
 use self::too_large::TooLarge;
 use crate::failures::Failures;
@@ -329,6 +331,11 @@ impl v1::ingest_server::Ingest for IngestService {
             return Err(Status::invalid_argument("the id of an agent must not be 0"));
         }
         Ok(Response::new(attend::serve(Arc::clone(&self.shared), caller, request)))
+    }
+
+    async fn report(&self, request: Request<v1::AttendRequest>) -> Result<Response<v1::ReportResponse>, Status> {
+        self.shared.streams.connected_agents.report(request.into_inner())?;
+        Ok(Response::new(v1::ReportResponse {}))
     }
 }
 

@@ -21,7 +21,7 @@ use seawall_replica::due_queue::DueQueue;
 use seawall_replica::store::image::ImageStore;
 
 use super::context::{Context, PacedDestination, RequestSnapshot};
-use super::expected::Lost;
+use super::expected::{Expected, Lost};
 use super::integrity;
 use super::look::Look;
 use super::pace::Pace;
@@ -172,7 +172,9 @@ impl Rounds {
             if view.head.txid == 0 || self.turns.contains_key(&database) {
                 continue;
             }
-            let last = view.verifications.get(name).map(|last| UnixMillis(last.time_ms));
+            // A problem counts until the next verification, and somebody may have solved it.
+            let last = view.verifications.get(name).filter(|last| last.problems == 0);
+            let last = last.map(|last| UnixMillis(last.time_ms));
             let known = Known { last, wall_clock: UnixMillis::now() };
             self.due.set(&database, Some(schedule::first(Instant::now(), self.interval, known, share())));
             let first_look = if self.is_listing_free() { Duration::ZERO } else { self.look_interval() };
@@ -222,12 +224,31 @@ impl Rounds {
             let is_news = seen.as_ref().and_then(|seen| seen.has_rival).is_some_and(|it| it != turn.memory.has_rival);
             let missing = seen.map(|seen| seen.lost);
             // An object that nobody can replace is missing each time.
-            let was_behind = turn.missing.as_ref().is_some_and(|before| before.by_cluster > Txid::NONE);
-            if is_news || missing != turn.missing && (was_behind || missing != Some(Lost::default())) {
+            let was_reported = turn.missing.as_ref().is_none_or(|before| before.by_cluster > Txid::NONE);
+            if is_news || missing != turn.missing && (was_reported || missing != Some(Lost::default())) {
                 self.due.set(&database, Some(now));
             }
             turn.missing = missing;
         }
+    }
+
+    /// The result of a verification that could not read what was uploaded; `None` if nothing was.
+    fn unreadable_result(&self, database: &DatabaseName, error: &VerifyError) -> Option<v1::VerificationResult> {
+        let destination = &self.context.destinations[self.number].named.name;
+        let view = self.context.replica.database(database)?;
+        let Expected { lineage, watermark, .. } = Expected::at(&view, destination);
+        let before = view.verifications.get(destination).filter(|before| before.lineage == lineage.0);
+        let before = before.cloned().unwrap_or_default();
+        (watermark > Txid::NONE).then(|| v1::VerificationResult {
+            database: database.to_string(),
+            destination: destination.clone(),
+            lineage: lineage.0,
+            txid: 0,
+            time_ms: UnixMillis::now().0.max(before.time_ms.saturating_add(1)),
+            problems: 1,
+            text: error.to_string(),
+            ..before
+        })
     }
 
     async fn take_turn(&mut self, database: &DatabaseName) {
@@ -257,6 +278,12 @@ impl Rounds {
                 // It usually concerns all databases.
                 if self.unreadable.fail(false, Instant::now()) {
                     tracing::warn!(%database, destination, %error, "cannot verify a destination; will retry");
+                }
+                // A remote store may only be unreachable from here. From a directory, nobody can restore now.
+                if self.is_listing_free()
+                    && let Some(result) = self.unreadable_result(database, &error)
+                {
+                    report(&self.context.replica, result).await;
                 }
             }
         }

@@ -120,8 +120,9 @@ pub fn seawall_in(directory: &Path, arguments: &[&str]) -> Output {
 /// The standard output of a command that must succeed. `status` may also report that something needs attention.
 pub fn stdout(output: &Output) -> String {
     let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let is_status = out.starts_with("PROBLEM: ") || out.starts_with("{\"verdict\":");
     assert!(
-        matches!(output.status.code(), Some(0 | 3)),
+        output.status.success() || is_status && output.status.code() == Some(3),
         "exit {:?}\nstdout: {out}\nstderr: {err}",
         output.status.code()
     );

@@ -1,45 +1,52 @@
-//! Agents that announce themselves to this node, and are told who leads.
+//! Agents that announce themselves to this node. They are told who leads, and answer its roll calls.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use parking_lot::Mutex;
 use seawall_host::probe::mutant;
-use seawall_host::time::Instant;
+use seawall_host::random;
+use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::v1;
-use seawall_replica::state::{Leadership, shorten};
+use seawall_replica::state::Leadership;
 use tokio::sync::Notify;
 use tonic::Status;
 
 use super::Shared;
+use super::report::Report;
 use crate::security::Caller;
 
-/// How many unusable databases an agent may name, to limit what a call takes. Also how many of their files are shown.
-const MAX_UNUSABLE: usize = 50;
-/// How long the name of a file may be, and the text that says what is wrong with it, in bytes.
-const MAX_TEXT_BYTES: usize = 1000;
 /// Number of agents for which to remember when their last call ended.
 const MAX_GONE: usize = 4096;
+/// The shortest time between two roll calls, however often somebody asks for the status.
+const ROLL_CALL_PAUSE: Duration = Duration::from_millis(100);
+/// How long a roll call waits for answers. Later ones count from the next roll call on.
+const ROLL_CALL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The agents with an open call on this node, and what they are told.
 #[derive(Default)]
-pub(super) struct ConnectedAgents {
+pub(crate) struct ConnectedAgents {
     state: Mutex<State>,
+    /// Notified when there is something to tell the agents.
     changed: Notify,
+    /// Notified when an agent has reported, or left.
+    answered: Notify,
 }
 
 #[derive(Default)]
 struct State {
-    /// By agent, and by the call's own number.
+    /// By agent, and by the call's random number.
     calls: BTreeMap<(u64, u64), Call>,
     /// The last call that ended, by agent.
     gone: BTreeMap<u64, Call>,
-    numbers: u64,
     leadership: Option<Leadership>,
+    /// When the last roll call began.
+    roll_call: Option<Instant>,
     /// Whether the node is stopping.
     is_over: bool,
 }
@@ -47,9 +54,14 @@ struct State {
 /// An open call and when it began, or one that is over and when it ended.
 struct Call {
     at: Instant,
-    caller: Caller,
-    unusable: BTreeSet<DatabaseName>,
-    unshipped: Vec<v1::UnshippedFile>,
+    report: Arc<Report>,
+}
+
+/// What agents are told, whenever it changes.
+#[derive(Clone, PartialEq)]
+struct News {
+    leadership: Leadership,
+    roll_call: Option<Instant>,
 }
 
 /// When an agent was seen.
@@ -66,6 +78,7 @@ struct Attending {
     shared: Arc<Shared>,
     agent_id: u64,
     number: u64,
+    began: Instant,
 }
 
 /// Marks an agent as present, and returns what it is told until it leaves.
@@ -74,35 +87,25 @@ pub(super) fn serve(
     caller: Caller,
     request: v1::AttendRequest,
 ) -> BoxStream<'static, Result<v1::AttendResponse, Status>> {
-    let agent_id = request.agent_id;
-    let unusable = request.unusable.iter().take(MAX_UNUSABLE).filter_map(|name| name.parse().ok()).collect();
-    let unshipped = request.unshipped.iter().take(MAX_UNUSABLE).filter_map(|file| shown(file, &caller)).collect();
-    let call = Call { at: Instant::now(), caller, unusable, unshipped };
-    let number = shared.streams.connected_agents.add(agent_id, call);
-    let attending = Attending { shared, agent_id, number };
+    let (agent_id, number, began) = (request.agent_id, random::u64(), Instant::now());
+    let report = Arc::new(Report::new(v1::AttendRequest { roll_call: None, ..request }, caller, began));
+    shared.streams.connected_agents.state.lock().calls.insert((agent_id, number), Call { at: began, report });
+    let attending = Attending { shared, agent_id, number, began };
     let responses = stream::unfold((attending, None), |(attending, last)| async move {
         let Shared { streams, replica, .. } = &*attending.shared;
-        let leadership = streams.connected_agents.leadership_after(last.as_ref()).await?;
+        let news = streams.connected_agents.news_after(last.as_ref()).await?;
+        let asked_ns = Instant::now().as_nanos() - attending.began.as_nanos();
         let response = v1::AttendResponse {
-            leader_address: leadership.leader_address.clone().unwrap_or_default(),
-            term: leadership.term,
+            leader_address: news.leadership.leader_address.clone().unwrap_or_default(),
+            term: news.leadership.term,
             cluster_time_ms: attending.shared.time_ms(),
             nodes: replica.member_addresses(),
             cluster: replica.cluster_uuid(),
+            roll_call: Some(v1::RollCall { call: attending.number, asked_ns }),
         };
-        Some((Ok(response), (attending, Some(leadership))))
+        Some((Ok(response), (attending, Some(news))))
     });
     responses.boxed()
-}
-
-/// What is shown of a file that an agent names; `None` if the agent may not ship its database.
-fn shown(file: &v1::UnshippedFile, caller: &Caller) -> Option<v1::UnshippedFile> {
-    let name = match &*file.name {
-        "" => String::new(),
-        name => name.parse::<DatabaseName>().ok().filter(|name| caller.is_for(name))?.to_string(),
-    };
-    let short = |text: &str| shorten(text, MAX_TEXT_BYTES).to_owned();
-    Some(v1::UnshippedFile { file: short(&file.file), name, problem: short(&file.problem) })
 }
 
 impl ConnectedAgents {
@@ -110,17 +113,69 @@ impl ConnectedAgents {
     /// stand in for an agent just by knowing its id.
     pub(super) fn last_seen(&self, agent_id: u64, database: &DatabaseName) -> LastSeen {
         let state = self.state.lock();
-        let counts = |call: &&Call| call.caller.is_for(database) && !call.unusable.contains(database);
+        let counts = |call: &&Call| call.report.caller.is_for(database) && !call.report.unusable.contains(database);
         let living = state.calls.range((agent_id, 0)..=(agent_id, u64::MAX)).map(|(_, call)| call);
         let since = living.filter(counts).map(|call| call.at).min();
         LastSeen { since, ended: state.gone.get(&agent_id).filter(counts).map(|call| call.at) }
     }
 
-    /// Files that agents cannot ship, as they said last.
-    pub(super) fn unshipped(&self) -> Vec<v1::UnshippedFile> {
-        let state = self.state.lock();
-        let last: BTreeMap<u64, &Call> = state.calls.iter().map(|((agent_id, _), call)| (*agent_id, call)).collect();
-        last.values().flat_map(|call| &call.unshipped).take(MAX_UNUSABLE).cloned().collect()
+    /// Asks every agent for a report, and waits a moment for the answers.
+    pub(crate) async fn call_roll(&self) {
+        let wanted = Instant::now();
+        let last = self.state.lock().roll_call;
+        time::sleep_until(last.map_or(wanted, |last| last + ROLL_CALL_PAUSE)).await;
+        {
+            let mut state = self.state.lock();
+            // Another caller may have begun one meanwhile.
+            if state.roll_call == last {
+                state.roll_call = Some(Instant::now());
+                self.changed.notify_waiters();
+            }
+        }
+        let all_answered = async {
+            loop {
+                let mut answered = pin!(self.answered.notified());
+                answered.as_mut().enable();
+                if self.state.lock().calls.values().all(|call| call.report.asked >= wanted) {
+                    return;
+                }
+                answered.await;
+            }
+        };
+        let _ = time::timeout(ROLL_CALL_TIMEOUT, all_answered).await;
+    }
+
+    /// Takes in an agent's answer to a roll call.
+    ///
+    /// # Errors
+    /// The agent has no such call on this node.
+    pub(super) fn report(&self, request: v1::AttendRequest) -> Result<(), Status> {
+        let roll_call = request.roll_call.unwrap_or_default();
+        let mut state = self.state.lock();
+        let call = state.calls.get_mut(&(request.agent_id, roll_call.call));
+        let call =
+            call.ok_or_else(|| Status::failed_precondition("this node has not asked this agent for a report"))?;
+        let asked = Instant::now().min(call.at + Duration::from_nanos(roll_call.asked_ns));
+        if asked >= call.report.asked {
+            call.report = Arc::new(Report::new(request, call.report.caller.clone(), asked));
+            self.answered.notify_waiters();
+        }
+        Ok(())
+    }
+
+    /// The newest report of each agent, by its id. Different callers may use the same id, and then each has a report.
+    pub(crate) fn reports(&self) -> BTreeMap<u64, Vec<Arc<Report>>> {
+        let mut reports: BTreeMap<u64, Vec<Arc<Report>>> = BTreeMap::new();
+        for ((agent_id, _), Call { report, .. }) in &self.state.lock().calls {
+            let known = reports.entry(*agent_id).or_default();
+            // An agent that has reconnected may have left a call behind.
+            match known.iter_mut().find(|known| known.caller.client() == report.caller.client()) {
+                Some(known) if known.asked >= report.asked => {}
+                Some(known) => *known = Arc::clone(report),
+                None => known.push(Arc::clone(report)),
+            }
+        }
+        reports
     }
 
     /// Tells all agents who leads, if that has changed.
@@ -139,8 +194,8 @@ impl ConnectedAgents {
         self.changed.notify_waiters();
     }
 
-    /// Waits until the leadership is not `last`, and returns it. `None` if the node is stopping.
-    async fn leadership_after(&self, last: Option<&Leadership>) -> Option<Leadership> {
+    /// Waits until the news is not `last`, and returns it. `None` if the node is stopping.
+    async fn news_after(&self, last: Option<&News>) -> Option<News> {
         loop {
             let mut changed = pin!(self.changed.notified());
             changed.as_mut().enable();
@@ -149,30 +204,24 @@ impl ConnectedAgents {
                 if state.is_over {
                     return None;
                 }
-                if state.leadership.as_ref() != last {
-                    return state.leadership.clone();
+                let news = state.leadership.clone().map(|leadership| News { leadership, roll_call: state.roll_call });
+                if news.as_ref() != last {
+                    return news;
                 }
             }
             changed.await;
         }
     }
 
-    fn add(&self, agent_id: u64, call: Call) -> u64 {
-        let mut state = self.state.lock();
-        state.numbers += 1;
-        let number = state.numbers;
-        state.calls.insert((agent_id, number), call);
-        number
-    }
-
     fn remove(&self, agent_id: u64, number: u64) {
         let mut state = self.state.lock();
         let Some(call) = state.calls.remove(&(agent_id, number)) else { return };
-        state.gone.insert(agent_id, Call { at: Instant::now(), ..call });
+        state.gone.insert(agent_id, Call { at: Instant::now(), report: Arc::new(call.report.without_files()) });
         if state.gone.len() > MAX_GONE {
             let oldest = state.gone.iter().min_by_key(|(_, call)| call.at).map(|(agent_id, _)| *agent_id);
             oldest.map(|agent_id| state.gone.remove(&agent_id));
         }
+        self.answered.notify_waiters();
     }
 }
 

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::future::{Either, select};
+use seawall_host::probe::mutant;
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Lineage, Txid};
@@ -14,6 +15,9 @@ use tonic::Status;
 use super::Shared;
 
 use v1::await_receipt_response::{Outcome, Receipt};
+
+/// Why there is no receipt of destinations if there are none.
+const NO_DESTINATION: &str = "add one under `destinations`, or ask for `--receipt quorum`";
 
 /// How far the `wanted` destinations are. Pure.
 pub(crate) fn receipt(
@@ -46,6 +50,9 @@ impl Shared {
         let mut wanted = if request.destinations.is_empty() { configured.clone() } else { request.destinations };
         if request.until_safe && self.replica.cluster().members.iter().filter(|member| member.is_voter).count() > 1 {
             wanted.clear();
+        } else if wanted.is_empty() && !mutant("no-destination-is-fine") {
+            let errors = [("no destination".to_owned(), NO_DESTINATION.to_owned())].into();
+            return Ok(Outcome::Receipt(Receipt { errors, ..Receipt::default() }));
         }
         let unknown = wanted.iter().filter(|name| !configured.contains(name));
         let unknown =

@@ -23,7 +23,7 @@ const MAX_WAL_BYTES: u64 = 1 << 48;
 /// The append streams of a node, with a lane for each database that was ever streamed to it.
 #[derive(Default)]
 pub struct Streams {
-    pub(super) connected_agents: ConnectedAgents,
+    pub(crate) connected_agents: ConnectedAgents,
     slots: Mutex<BTreeMap<DatabaseName, StreamSlot>>,
     tenure: Mutex<Option<Tenure>>,
 }
@@ -115,12 +115,8 @@ impl Streams {
             behind_seconds: report.behind_seconds,
             gathering: report.gathering,
             refused: slot.map(|slot| slot.refused.clone()).unwrap_or_default(),
+            ..v1::AgentStatus::default()
         })
-    }
-
-    /// Files that connected agents cannot ship.
-    pub(crate) fn unshipped(&self) -> Vec<v1::UnshippedFile> {
-        self.connected_agents.unshipped()
     }
 
     /// The agent with an open stream, and when a claim was granted whose stream has not been seen yet.

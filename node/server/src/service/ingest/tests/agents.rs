@@ -127,3 +127,51 @@ async fn an_agent_that_attends_keeps_its_databases_without_a_stream() {
     let ended = async { while let Ok(Some(_)) = words.message().await {} };
     time::timeout(TIMEOUT, ended).await.expect("whoever attends hears that the node stops");
 }
+
+async fn status_of(node: &Node) -> v1::GetStatusResponse {
+    let mut client = ClusterClient::new(Channel::new(node.address(), ChannelOptions::default()));
+    client.get_status(v1::GetStatusRequest::default()).await.unwrap().into_inner()
+}
+
+#[tokio::test]
+async fn one_agent_cannot_hide_the_files_of_another() {
+    let directory = tempfile::tempdir().unwrap();
+    let (node, mut client) = start(directory.path()).await;
+    let file = |file: String| v1::UnshippedFile { file, problem: "why".to_owned(), ..Default::default() };
+    let mut calls = Vec::new();
+    for (agent_id, files) in [(1, 3000), (2, 300), (3, 1)] {
+        let unshipped = (0..files).map(|number| file(format!("{agent_id}:{number}"))).collect();
+        calls.push(client.attend(v1::AttendRequest { agent_id, unshipped, ..Default::default() }).await.unwrap());
+    }
+    let status = status_of(&node).await;
+    assert!(status.unshipped[..3].iter().any(|file| file.file == "3:0"), "{:?}", &status.unshipped[..3]);
+    assert_eq!(status.unshipped.len() as u64 + status.more_unshipped, 3301);
+    node.shutdown(TIMEOUT).await;
+}
+
+#[tokio::test]
+async fn a_report_is_as_old_as_the_roll_call_that_it_answers() {
+    let directory = tempfile::tempdir().unwrap();
+    let (node, mut client) = start(directory.path()).await;
+    assert!(matches!(claim(&mut client, 1, false).await, claim_response::Outcome::Granted(_)));
+    let mut model = Model::new();
+    model.lineage = Lineage(head(&mut client).await.0.lineage);
+    let mut stream = Stream::open(&mut client, 1, 1).await;
+    stream.send(&segment(&mut model, 4, 1, 100)).await;
+    stream.wait_committed(model.txid).await;
+    let confirmed = async || status_of(&node).await.databases[0].agent_status.as_ref().unwrap().confirmed_ms_ago;
+
+    let report = v1::AttendRequest { agent_id: 1, confirmed_ms_ago: Some(60_000), ..Default::default() };
+    let mut words = client.attend(report.clone()).await.unwrap().into_inner();
+    let roll_call = words.message().await.unwrap().unwrap().roll_call.unwrap();
+    let asked = time::Instant::now();
+    assert_eq!(confirmed().await, None, "nobody has asked for that report, so it has no date");
+    let guessed = v1::RollCall { call: roll_call.call ^ 1, ..roll_call };
+    let forged = client.report(v1::AttendRequest { roll_call: Some(guessed), ..report.clone() }).await;
+    assert_eq!(forged.unwrap_err().code(), Code::FailedPrecondition);
+
+    let delay_ms = asked.elapsed().as_millis() as u64;
+    client.report(v1::AttendRequest { roll_call: Some(roll_call), ..report }).await.unwrap();
+    assert!(confirmed().await.unwrap() >= 60_000 + delay_ms);
+    node.shutdown(TIMEOUT).await;
+}

@@ -6,7 +6,7 @@ use seawall_proto::v1::GetStatusResponse;
 ///
 /// # Errors
 /// The first one of `ask`.
-pub(crate) async fn whole_status<E, F>(ask: impl Fn(u64) -> F) -> Result<GetStatusResponse, E>
+pub async fn whole_status<E, F>(ask: impl Fn(u64) -> F) -> Result<GetStatusResponse, E>
 where
     F: Future<Output = Result<GetStatusResponse, E>>,
 {
