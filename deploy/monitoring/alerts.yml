@@ -5,6 +5,23 @@
 groups:
   - name: seawall-cluster
     rules:
+      # These two are the verdict of `seawall status`. The other rules help to find the cause, or warn early.
+      - alert: SeawallNotSafe
+        expr: min by (job) (seawall_safe + seawall_at_risk) == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }}: the databases are not safe"
+          description: "The first line of `seawall status` says why, and what to do. See docs/health.md."
+
+      - alert: SeawallAtRisk
+        expr: max by (job) (seawall_at_risk) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }}: the databases are backed up, but something needs attention"
+          description: "The first line of `seawall status` says what, and what to do. See docs/health.md."
+
       - alert: SeawallNodeDown
         expr: up{job=~"seawall.*"} == 0
         for: 2m

@@ -11,6 +11,8 @@ tests:
       - { series: 'seawall_ready{instance="node1:7480", job="seawall"}', values: 1x60 }
       - { series: 'seawall_ready{instance="node2:7480", job="seawall"}', values: 1x60 }
       - { series: 'seawall_ready{instance="node3:7480", job="seawall"}', values: 1x60 }
+      - { series: 'seawall_safe{instance="node1:7480", job="seawall"}', values: 1x60 }
+      - { series: 'seawall_at_risk{instance="node1:7480", job="seawall"}', values: 0x60 }
       - { series: 'seawall_certificate_expiry_timestamp_seconds{instance="node1:7480", job="seawall"}', values: 2592000x60 }
       - { series: 'seawall_raft_term{instance="node1:7480", job="seawall"}', values: 3x60 }
       - { series: 'seawall_raft_applied_index{instance="node1:7480", job="seawall"}', values: 0+1000x60 }
@@ -37,6 +39,20 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples: []
+  - name: the databases are at risk, and then not safe
+    interval: 1m
+    input_series:
+      - { series: 'seawall_safe{instance="node1:7480", job="seawall"}', values: 0x60 }
+      - { series: 'seawall_at_risk{instance="node1:7480", job="seawall"}', values: 1x30 0x30 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="SeawallAtRisk"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="SeawallNotSafe"}', value: 1 }
   - name: one of three nodes is down
     interval: 1m
     input_series:
