@@ -17,7 +17,7 @@ const fn mutant(name: &'static str, what: &'static str, breaks: &'static str) ->
 }
 
 /// All mutants, by component: log file, consensus and position log, the cluster's service, images, fan-out, restore,
-/// verification, agent.
+/// verification, agent, health.
 pub const MUTANTS: &[Mutant] = &[
     mutant(
         "ack-before-fsync",
@@ -476,11 +476,45 @@ pub const MUTANTS: &[Mutant] = &[
         "The agent treats what it has sent as acknowledged.",
         "No acknowledged write is lost",
     ),
+    mutant(
+        "fenced-file-is-fine",
+        "An agent does not report a file that another agent has taken over.",
+        "Green means safe",
+    ),
+    mutant("refused-file-is-fine", "An agent does not report a file that the cluster refuses.", "Green means safe"),
+    mutant(
+        "unusable-file-is-fine",
+        "An agent does not report a file that it cannot use, such as one that is not in WAL mode.",
+        "Green means safe",
+    ),
+    mutant(
+        "fenced-uploads-count",
+        "What a fenced uploader uploads counts as safe, and its state as healthy.",
+        "Green means safe",
+    ),
+    mutant("absent-machines-are-fine", "Listed machines that never joined are no problem.", "Green means safe"),
+    mutant(
+        "first-agent-hides-others",
+        "The status names 50 unshipped files in all, first those of the agent with the lowest id.",
+        "Green means safe",
+    ),
+    mutant(
+        "no-destination-is-fine",
+        "Without a destination, health is green, and there are receipts of all destinations.",
+        "Green means safe",
+    ),
+    mutant(
+        "wait-at-agent-not-counted",
+        "The time that commits wait at the agent does not count towards the lag.",
+        "Green means safe",
+    ),
 ];
 
-/// Mutants that only the chaos harness looks for, because they need an operator or tokens (`chaos/src/cli/mutants.rs`).
+/// Mutants that only the chaos harness looks for, because they need an operator, tokens or alerts
+/// (`chaos/src/cli/mutants.rs`).
 #[cfg(test)]
-const OF_CHAOS: [&str; 3] = ["removed-node-still-heard", "streams-outlive-their-token", "token-for-any-database"];
+const OF_CHAOS: [&str; 4] =
+    ["alerts-miss-files", "removed-node-still-heard", "streams-outlive-their-token", "token-for-any-database"];
 
 /// Finds a mutant by name.
 pub fn find(name: &str) -> Option<&'static Mutant> {

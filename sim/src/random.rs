@@ -29,11 +29,15 @@ pub enum Stream {
     Clocks,
     /// How an operator changes the cluster's members.
     Membership,
+    /// When health is asked for, and of whom.
+    Health,
+    /// In which way commits are left unprotected at the end of a run.
+    Unprotected,
 }
 
 impl Stream {
     /// All streams, ordered by number.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 13] = [
         Self::Schedule,
         Self::Product,
         Self::Network,
@@ -45,6 +49,8 @@ impl Stream {
         Self::Configuration,
         Self::Clocks,
         Self::Membership,
+        Self::Health,
+        Self::Unprotected,
     ];
 
     /// The generator of this stream for `seed`.

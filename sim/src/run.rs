@@ -38,6 +38,7 @@ fn run_in(world: &Arc<SimWorld>, options: &RunOptions) -> RunReport {
                         scenario::succeed(stage.clone(), there.clone()).await;
                         if !shape.has(FaultFamily::LostClusters) {
                             scenario::remove(stage).await;
+                            scenario::leave_unprotected(stage, &there).await;
                         }
                         scenario::take_over(stage, &there).await;
                     }

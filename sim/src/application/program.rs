@@ -222,6 +222,16 @@ impl Application {
         self.commit_once(source, Action::Load(bytes)).await
     }
 
+    /// Takes a database out of WAL mode, and commits a small change. Nothing else may have it open in WAL mode.
+    ///
+    /// # Errors
+    /// [`SourceError`].
+    pub fn write_without_wal(&self, source: &Source) -> Result<usize, SourceError> {
+        let connection = source.open()?;
+        connection.execute_batch("PRAGMA journal_mode=DELETE")?;
+        self.change(source, &connection, Action::Update)
+    }
+
     async fn commit_once(&self, source: &Source, action: Action) -> Result<usize, SourceError> {
         loop {
             let connection = source.open()?;

@@ -143,6 +143,19 @@ impl Bucket {
         self.state().store.corrupted().iter().cloned().collect()
     }
 
+    /// Whether it has ever lost or damaged an object whose name starts with `prefix`.
+    pub fn has_damaged(&self, prefix: &str) -> bool {
+        let is_damage = |change| matches!(change, Change::Forgotten { .. } | Change::Corrupted { .. });
+        self.state().store.journal().iter().any(|entry| is_damage(entry.change) && entry.name.starts_with(prefix))
+    }
+
+    /// A destination without faults that has the current objects whose names start with `prefix`.
+    pub fn copy_of(&self, prefix: &str) -> Arc<Self> {
+        let copy = Self::new(&self.name);
+        copy.state().store = self.state().store.copy_of(prefix);
+        copy
+    }
+
     /// Flips a random bit of a random intact object. Returns the object's name, or `None` if there is none.
     pub fn corrupt_one(&self) -> Option<String> {
         let world = world::current();

@@ -132,6 +132,13 @@ impl Store {
         self.journal.push(JournalEntry { at, by, name: name.to_owned(), change });
     }
 
+    /// A store with only the objects whose names start with `prefix`, and without a past.
+    pub(super) fn copy_of(&self, prefix: &str) -> Self {
+        let listed = self.list(prefix);
+        let objects = listed.iter().map(|it| (it.name.clone(), self.objects[&it.name].clone())).collect();
+        Self { objects, bytes: listed.iter().map(|it| it.size).sum(), generations: self.generations, ..Self::default() }
+    }
+
     /// The whole object.
     pub(super) fn get(&self, name: &str) -> Option<Bytes> {
         self.objects.get(name).map(|object| object.content.clone())

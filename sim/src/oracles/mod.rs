@@ -8,6 +8,7 @@ pub mod commit_times;
 pub mod failed_writes;
 pub mod failover;
 pub mod free_space;
+pub mod green_means_safe;
 pub mod history_is_source;
 pub mod independence;
 pub mod log_gives_history;

@@ -6,6 +6,7 @@ use seawall_host::task::OwnedTask;
 
 use super::crowd;
 use super::finale;
+use super::health_watch;
 use super::log_watch;
 use super::positions::PositionWatch;
 use super::retention_watch::RetentionWatch;
@@ -44,4 +45,5 @@ pub(super) async fn holds(
     crowd::gives_some_back(&stage, &watch).await;
     watch.compare_with_sources(&stage);
     retention.end(&stage);
+    health_watch::turns_green(&stage).await;
 }

@@ -10,6 +10,7 @@ use super::bucket_watch;
 use super::budget_watch;
 use super::conclusion;
 use super::finale::{self, Expect, Origin};
+use super::health_watch::HealthWatch;
 use super::image_watch;
 use super::independence_watch;
 use super::log_watch;
@@ -40,6 +41,7 @@ pub async fn play(stage: Arc<Stage>, duration: Duration) {
         spawn_owned(restore(stage.clone(), watch.clone())),
         spawn_owned(log_watch::watch(stage.clone())),
         spawn_owned(bucket_watch::watch(stage.clone())),
+        spawn_owned(HealthWatch::new(&stage).run()),
     ];
     for index in stage.cluster.roster().voters() {
         stage.cluster.launch(*index);

@@ -15,6 +15,7 @@ use seawall_proto::v1::FileNote;
 
 use super::conclusion;
 use super::finale;
+use super::health_watch::HealthWatch;
 use super::legacy::Legacy;
 use super::lost_majority;
 use super::positions::{self, PositionWatch};
@@ -178,7 +179,10 @@ async fn live(stage: Arc<Stage>, legacy: &Legacy, old_copy: Option<DatabaseConfi
     let retention = Arc::new(RetentionWatch::from_now(&stage));
     let seen: Vec<usize> = stage.cluster.buckets().iter().map(|bucket| bucket.journal().len()).collect();
     let supervisor = spawn_owned(stage.cluster.clone().supervise());
-    let watching = vec![spawn_owned(positions::watch(stage.clone(), watch.clone(), retention.clone()))];
+    let watching = vec![
+        spawn_owned(positions::watch(stage.clone(), watch.clone(), retention.clone())),
+        spawn_owned(HealthWatch::new(&stage).run()),
+    ];
     for (index, node) in stage.cluster.nodes().iter().enumerate() {
         world.jump_clock(node.machine, false, behind);
         stage.cluster.launch(index);

@@ -24,6 +24,7 @@ use seawall_server::restore::{
 use tokio::sync::oneshot;
 
 use super::finale::{self, Expect, Origin};
+use super::health_watch::{self, HealthWatch};
 use super::positions::PositionWatch;
 use super::set_up::{set_up, set_up_again};
 use super::succession::lose;
@@ -37,6 +38,10 @@ use crate::world;
 
 /// How often that happens at the end of a run.
 const SHARE: f64 = 0.15;
+
+/// How often a fenced machine goes on for longer than the stated lag, and for how long.
+const LINGERS: f64 = 0.3;
+const LONG_OVERLAP: Duration = Duration::from_secs(30);
 
 /// How long a restore may take.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -97,6 +102,7 @@ pub async fn take_over(last: &Stage, directory: &TemporaryDirectory) {
     }
     finale::takes_a_fresh_write(&machine).await;
     gives_back(&machine).await;
+    health_watch::turns_green(&machine).await;
 }
 
 /// One node without faults, which sets fences. Everything else is as in the run before.
@@ -169,8 +175,11 @@ async fn replace(
     if fate == Fate::Hangs {
         world.resume(node);
     }
-    time::sleep(overlap).await;
-    drop(asking);
+    let watches = [HealthWatch::new(old).with_copies_of(&new), HealthWatch::new(&new)];
+    let watching = watches.map(|watch| spawn_owned(watch.run()));
+    let lingers = fate != Fate::Gone && health_watch::draw(|random| random.chance(LINGERS));
+    time::sleep(if lingers { LONG_OVERLAP } else { overlap }).await;
+    drop((asking, watching));
     let receipts = receipts.lock().clone();
     for (index, &(ref source, restored)) in inherited.iter().enumerate() {
         let promised = receipts.iter().filter(|(name, _)| name == source.name()).map(|(_, state)| *state);
@@ -189,7 +198,7 @@ async fn replace(
 }
 
 /// Nothing runs on a machine any more, and its disk is gone.
-async fn leave(stage: &Stage) {
+pub(super) async fn leave(stage: &Stage) {
     lose(stage);
     for host in &stage.hosts {
         host.application.kill().await;

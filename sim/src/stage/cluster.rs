@@ -68,6 +68,8 @@ struct Program {
     node: Weak<Node>,
     /// The nodes that its configuration lists; empty while it is not installed.
     listed: BTreeSet<usize>,
+    /// How many machines it lists besides, which do not exist.
+    absent: usize,
     /// Whether a fault keeps it down.
     held_down: bool,
     /// Whether its disk has ever failed, so that it may end itself.
@@ -280,20 +282,28 @@ impl Cluster {
         self.crash(index, Crash::Power);
     }
 
+    /// From its next start, a node lists `count` more machines, and the membership follows its list. They never answer.
+    pub fn list_absent_machines(&self, index: usize, count: usize) {
+        self.nodes[index].program().absent = count;
+    }
+
     /// Starts a node's program. Its machine must be on.
     pub fn launch(&self, index: usize) {
         let it = &self.nodes[index];
         let listed = it.program().listed.clone().into_iter();
         let members =
             listed.map(|index| MemberConfig { id: index as u64 + 1, address: self.nodes[index].address.clone() });
+        let absent = it.program().absent;
+        let strangers = (self.nodes.len() + 1..)
+            .map(|id| MemberConfig { id: id as u64, address: Address::Tcp(format!("absent-{id}:{PORT}")) });
         let config = NodeConfig {
             id: index as u64 + 1,
             data_dir: DATA_DIR.into(),
             listen: it.address.clone(),
             http: None,
             cluster_name: NAME.to_owned(),
-            members: members.collect(),
-            follows_lists: false,
+            members: members.chain(strangers.take(absent)).collect(),
+            follows_lists: absent > 0,
             witness: self.is_witness(index),
             disk: self.configuration.disk.clone(),
             destinations: Vec::new(),

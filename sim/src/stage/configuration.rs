@@ -25,6 +25,9 @@ const SPARE_MACHINES: usize = 2;
 /// The share of runs with a crowd, which take several times as long as others.
 const CROWDS: f64 = 0.04;
 
+/// The least that a configuration allows, so that many faults last longer than the stated lag.
+const LAG_MARGIN: Duration = Duration::from_secs(20);
+
 /// Families that depend on the other families of a run.
 const DRAWN_LAST: [FaultFamily; 8] =
     [SmallBudgets, RottingPlaces, Membership, OldCopies, LostClusters, SlowLinks, Witness, Crowd];
@@ -182,8 +185,12 @@ impl Configuration {
     }
 
     /// The same upload intervals, and nothing else that makes objects often.
-    pub(super) fn plain_windows(&self) -> Vec<Windows> {
-        let plain = |it: &Windows| Windows { upload_interval: it.upload_interval, ..Windows::default() };
+    pub fn plain_windows(&self) -> Vec<Windows> {
+        let plain = |it: &Windows| Windows {
+            upload_interval: it.upload_interval,
+            lag_margin: LAG_MARGIN,
+            ..Windows::default()
+        };
         self.windows.iter().map(plain).collect()
     }
 
@@ -215,7 +222,7 @@ impl Configuration {
 }
 
 /// A budget that no run exceeds.
-pub(super) fn ample_disk() -> DiskConfig {
+pub fn ample_disk() -> DiskConfig {
     DiskConfig { budget: None, reserve: Some(4 << 20), destination_share: 25 }
 }
 
@@ -263,6 +270,7 @@ fn windows(random: &mut Random, interval_ms: u64, small: bool, often: bool, shor
     let default = Windows::default();
     Windows {
         upload_interval: Duration::from_millis(interval_ms),
+        lag_margin: LAG_MARGIN,
         upload_bytes: if small { upload_bytes } else { 1 << 20 },
         // If there are no merged objects, those of level 0 trigger snapshots.
         level_one_interval: if short { one } else { Duration::ZERO },

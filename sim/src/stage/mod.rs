@@ -8,6 +8,7 @@ mod crowd;
 mod fault_counts;
 mod foreign_host;
 mod host;
+mod inspector;
 mod operator;
 mod roster;
 
@@ -18,15 +19,16 @@ use seawall_agent::{AgentConfig, DatabaseConfig, Placement};
 
 pub use administrator::{Administrator, Ended};
 pub use cluster::{Cluster, SimNode};
-pub use configuration::Configuration;
+pub use configuration::{Configuration, ample_disk};
 pub use crowd::{CROWD, due_databases};
 pub use fault_counts::FaultCounts;
 pub use foreign_host::ForeignHost;
 pub use host::Host;
+pub use inspector::Inspector;
 pub use operator::{Operator, RestoreFailure, RestoredDatabase};
 pub use roster::{Change, Roster};
 
-use crate::world::Machine;
+use crate::world::{self, Machine};
 
 /// All parts of a run.
 pub struct Stage {
@@ -41,6 +43,8 @@ pub struct Stage {
     pub crowd: Vec<Arc<Host>>,
     /// The operator who restores.
     pub operator: Operator,
+    /// The operator who asks for the status.
+    pub inspector: Inspector,
     /// The operator who changes the members.
     pub administrator: Administrator,
     /// Another host, with old copies of databases.
@@ -65,7 +69,7 @@ impl Stage {
         });
     }
 
-    /// Combines the parts.
+    /// Combines the parts, and adds an inspector.
     pub fn new(
         configuration: Configuration,
         cluster: Arc<Cluster>,
@@ -83,6 +87,7 @@ impl Stage {
             hosts,
             crowd,
             operator,
+            inspector: Inspector::new(world::current().add_machine("inspector")),
             administrator,
             foreign_host,
             fault_counts,

@@ -193,7 +193,7 @@ async fn interrupt(machine: Machine, source: &Source, options: &RestoreOptions) 
     let _ = gone.await;
 }
 
-async fn run(source: Arc<dyn RestoreSource>, options: RestoreOptions) -> Result<Outcome, RestoreFailure> {
+pub(super) async fn run(source: Arc<dyn RestoreSource>, options: RestoreOptions) -> Result<Outcome, RestoreFailure> {
     let refused = |error: &dyn std::fmt::Display| RestoreFailure::Refused(error.to_string());
     if let Some(parent) = options.output.parent() {
         disk::create_directories(parent).await.map_err(|error| refused(&error))?;
@@ -203,7 +203,7 @@ async fn run(source: Arc<dyn RestoreSource>, options: RestoreOptions) -> Result<
 }
 
 /// The page size at offset 16 of a database's header, where 1 stands for 65536. For an empty file, any size will do.
-fn page_size(image: &[u8]) -> Result<PageSize, RestoreFailure> {
+pub(super) fn page_size(image: &[u8]) -> Result<PageSize, RestoreFailure> {
     let bytes: [u8; 2] = match image.get(16..18) {
         Some(bytes) => [bytes[0], bytes[1]],
         None if image.is_empty() => [0x10, 0],

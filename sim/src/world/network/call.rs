@@ -150,7 +150,8 @@ fn repeat_later(
             network.world().event("duplicate", 0, || again.uri().path().to_owned());
             let Ok(mut routes) = connection.routes() else { return };
             let Ok(response) = routes.call(again).await;
-            let _unheard = response.into_body().collect().await;
+            // Nobody listens, so an answer that never ends is cut off, like that to a client that is gone.
+            let _unheard = seawall_host::time::timeout(super::KEEP_ALIVE, response.into_body().collect()).await;
         }
     });
 }
