@@ -13,7 +13,7 @@ use crate::journal::{self, SourceCopy};
 use crate::play::Say;
 use crate::restoration::Restore;
 use crate::stage::Stage;
-use crate::watch::Syncs;
+use crate::watch::{HealthWatch, Syncs};
 
 /// The pause between two checks of something that should recover.
 const PERIOD: Duration = Duration::from_millis(300);
@@ -65,6 +65,13 @@ pub(crate) fn ask_for_members(stage: &Stage) {
             Err(error) => Event::Noted { what: format!("{through} does not report the members: {error}") },
         });
     }
+}
+
+/// Waits until health is green, and puts that to the test.
+pub(crate) fn wait_until_green(stage: &Stage, health: &HealthWatch) {
+    let Some(node) = stage.members().next().filter(|_| stage.scenario().ends_green()) else { return };
+    let (question, limit) = (stage.question(node), stage.scenario().recovery_limit);
+    until(stage, "green health", Instant::now(), limit, || health.ask_and_test(&question));
 }
 
 /// Repeats `attempt` until it succeeds, and records how long that took, or the last state if it did not succeed in

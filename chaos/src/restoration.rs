@@ -4,13 +4,13 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use crate::history::{Event, RestoredContent, Wanted};
+use crate::history::{Event, Recorder, RestoredContent, Wanted};
 use crate::journal;
 use crate::stage::Stage;
 use crate::tool::{Source, ToolError, show_lineage};
 
 /// How long restoring a small database may take.
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A restore to carry out.
 pub(crate) struct Restore {
@@ -45,7 +45,7 @@ impl Restore {
     pub(crate) fn carry_out_to(&self, stage: &Stage, output: &Path) -> anyhow::Result<bool> {
         let (database, source, at_rest) = (self.database.clone(), self.origin.clone(), self.at_rest);
         let (wanted, mut from) = (self.wanted, self.source.clone());
-        from.arguments.extend(arguments(wanted, stage));
+        from.arguments.extend(arguments(wanted, stage.recorder()));
         let outcome = stage.tool().restore(stage.operator(), &from, output, TIMEOUT);
         let is_given = outcome.is_ok();
         let event = match outcome {
@@ -74,9 +74,9 @@ impl Restore {
 }
 
 /// The arguments of `seawall restore` that select the state.
-pub(crate) fn arguments(wanted: Wanted, stage: &Stage) -> impl Iterator<Item = OsString> {
+pub(crate) fn arguments(wanted: Wanted, recorder: &Recorder) -> impl Iterator<Item = OsString> {
     let time = |as_of_ms| {
-        let ago = Duration::from_millis(stage.recorder().elapsed_ms().saturating_sub(as_of_ms));
+        let ago = Duration::from_millis(recorder.elapsed_ms().saturating_sub(as_of_ms));
         humantime::format_rfc3339_millis(SystemTime::now() - ago).to_string()
     };
     let told = [

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use rand::rngs::StdRng;
-use rand::seq::IndexedRandom;
+use rand::seq::{IndexedRandom, IteratorRandom};
 use rand::{RngExt, SeedableRng};
 
 use crate::finale;
@@ -23,7 +23,7 @@ use crate::scenario::{Scenario, schedule};
 use crate::service::Service;
 use crate::stage::{Agent, Stage};
 use crate::tool::Tool;
-use crate::watch::{Stopper, sample, supervise};
+use crate::watch::{HealthWatch, Stopper, sample, supervise};
 
 /// The name of the history file in a run's directory.
 pub const HISTORY: &str = "history.jsonl";
@@ -82,7 +82,11 @@ pub fn run(scenario: Scenario, options: &RunOptions, say: &(dyn Fn(&str) + Sync)
         destinations: scenario.destinations.iter().map(|plan| plan.name().to_owned()).collect(),
         databases: scenario.databases(),
         version: tool.version()?,
-        limits: Limits { recovery_ms: scenario.recovery_limit.as_millis() as u64, ..Limits::default() },
+        limits: Limits {
+            recovery_ms: scenario.recovery_limit.as_millis() as u64,
+            ends_green: scenario.ends_green(),
+            ..Limits::default()
+        },
     });
     say("starting");
     let stage = Stage::build(scenario, network, options.directory.clone(), tool, recorder.clone())?;
@@ -105,6 +109,7 @@ fn play(stage: &Stage, options: &RunOptions, say: Say<'_>) -> anyhow::Result<()>
     let restores = StdRng::seed_from_u64(rng.random());
     let (work_over, work_late) = (Stopper::default(), Stopper::default());
     let operator = Operator::new(stage, StdRng::seed_from_u64(rng.random()), &work_over, &work_late);
+    let (health, nodes) = (stage.health_watch(), StdRng::seed_from_u64(options.seed));
     thread::scope(|scope| {
         // These stop the watchers on every way out, because the scope waits for them.
         let _guards = (supervision.guard(), asking.guard(), work_over.guard(), work_late.guard());
@@ -120,6 +125,7 @@ fn play(stage: &Stage, options: &RunOptions, say: Say<'_>) -> anyhow::Result<()>
             scope.spawn(move || ask(stage, agent, "quorum", asking));
         }
         scope.spawn(|| restore_meanwhile(stage, restores, &asking));
+        scope.spawn(|| watch_health(stage, &health, nodes, &asking));
         Player::new(stage, rng).play(&steps, options.span, say)?;
         work_over.stop();
         let syncs = stage.syncs();
@@ -127,6 +133,7 @@ fn play(stage: &Stage, options: &RunOptions, say: Say<'_>) -> anyhow::Result<()>
         work_late.stop();
         work.join().unwrap_or_else(|panic| resume_unwind(panic))?;
         finale::ask_for_members(stage);
+        finale::wait_until_green(stage, &health);
         asking.stop();
         stage.applications().iter().for_each(Service::stop);
         for sync in &syncs {
@@ -154,6 +161,12 @@ fn restore_meanwhile(stage: &Stage, mut rng: StdRng, stopper: &Stopper) {
             stage.recorder().record(Event::Complained { process, line: format!("{error:#}") });
         }
     }
+}
+
+/// Asks any member that runs whether the backups are safe.
+fn watch_health(stage: &Stage, health: &HealthWatch, mut rng: StdRng, stopper: &Stopper) {
+    let running = || stage.members().filter(|node| node.service.is_free());
+    health.keep_asking(|| running().choose(&mut rng).map(|node| stage.question(node)), stopper);
 }
 
 /// Repeatedly asks an agent for receipts.

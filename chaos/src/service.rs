@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use crate::history::{Event, Recorder};
 use crate::net::Host;
 use crate::process::{Ending, Launch, Process};
+use crate::tool::NOT_SAFE;
 
 /// How long a program may take to stop before it is killed.
 const GRACE: Duration = Duration::from_secs(20);
@@ -75,9 +76,14 @@ impl Service {
 
     /// Stops it for good, with SIGTERM.
     pub fn stop(&self) {
+        self.stop_and_tell();
+    }
+
+    /// The same, and returns how it ended; `None` if it was not running.
+    pub fn stop_and_tell(&self) -> Option<Ending> {
         let mut state = self.state.lock();
         state.is_wanted = false;
-        self.tell_to_end(&mut state);
+        self.tell_to_end(&mut state)
     }
 
     /// Sends SIGKILL without waiting for the process to end, which [`Service::kill`] does.
@@ -187,16 +193,16 @@ impl Service {
         }
     }
 
-    fn tell_to_end(&self, state: &mut State) {
+    fn tell_to_end(&self, state: &mut State) -> Option<Ending> {
         self.notice(state);
         let is_new = state.process.as_ref().is_some_and(|process| process.age() < STARTS_WITHIN);
-        // An agent that could not ship everything in time logs this, and exits with 1.
-        if let Some(ending) = state.process.take().map(|mut process| process.terminate(GRACE))
-            && !matches!(ending, Ending::Code(0 | 1))
-            && !(is_new && ending == Ending::Signal(Signal::SIGTERM as i32))
-        {
+        let ending = state.process.take()?.terminate(GRACE);
+        // An agent that could not ship everything in time logs this, and exits with 3; earlier versions with 1.
+        let is_orderly = matches!(ending, Ending::Code(0 | 1 | NOT_SAFE));
+        if !(is_orderly || is_new && ending == Ending::Signal(Signal::SIGTERM as i32)) {
             self.ended(ending, " when it was told to stop");
         }
+        Some(ending)
     }
 
     fn ended(&self, ending: Ending, when: &str) {

@@ -16,8 +16,8 @@ use serde_json::Value;
 use crate::history::{Position, Promise};
 use crate::net::Host;
 
-/// The exit code of `seawall status` if something needs attention.
-const NEEDS_ATTENTION: i32 = 3;
+/// The exit code of `status`, `run` and `agent` if commits are not known to be safe.
+pub(crate) const NOT_SAFE: i32 = 3;
 
 /// The `seawall` program.
 #[derive(Clone)]
@@ -210,12 +210,21 @@ impl Tool {
         self.ask_status(host, &[&arguments, &self.client[..]].concat(), limit)
     }
 
-    /// Runs `seawall status` with these arguments. It also answers if something needs attention.
+    /// Runs `seawall status` with these arguments. It also answers if health is not green.
     ///
     /// # Errors
     /// [`ToolError`]
     pub fn ask_status(&self, host: &Host, arguments: &[OsString], limit: Duration) -> Result<Value, ToolError> {
-        parse(&self.run(host, arguments, limit)?, &[0, NEEDS_ATTENTION])
+        parse(&self.run(host, arguments, limit)?, &[0, NOT_SAFE])
+    }
+
+    /// Runs `seawall status --json` with these further arguments, and returns its exit code too.
+    ///
+    /// # Errors
+    /// [`ToolError`]
+    pub fn health(&self, host: &Host, arguments: &[OsString], limit: Duration) -> Result<(i32, Value), ToolError> {
+        let output = self.run(host, &[&["status".into(), "--json".into()], arguments].concat(), limit)?;
+        Ok((output.status.code().unwrap_or_default(), parse(&output, &[0, NOT_SAFE])?))
     }
 
     /// Runs `seawall cluster …` through the nodes at these addresses. What was done before `limit` is not undone.
@@ -305,9 +314,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_status_succeeds_while_something_needs_attention() {
+    fn only_status_succeeds_while_health_is_not_green() {
         let output = Output { status: ExitStatus::from_raw(3 << 8), stdout: b"{}".to_vec(), stderr: Vec::new() };
-        assert!(parse(&output, &[0, NEEDS_ATTENTION]).is_ok());
+        assert!(parse(&output, &[0, NOT_SAFE]).is_ok());
         assert!(matches!(parse(&output, &[0]), Err(ToolError::Failed(_))));
     }
 

@@ -29,7 +29,7 @@ struct Mutant {
     violates: &'static [Property],
 }
 
-const MUTANTS: [Mutant; 13] = [
+const MUTANTS: [Mutant; 19] = [
     Mutant {
         name: "ack-before-fsync",
         scenario: "the-power-fails-between-commits",
@@ -71,6 +71,20 @@ const MUTANTS: [Mutant; 13] = [
     Mutant { name: "fence-ignored", scenario: "deploys-overlap", violates: &[Property::NothingLost] },
     Mutant { name: "identity-not-checked", scenario: "nodes-are-replaced", violates: &[Property::Membership] },
     Mutant { name: "removed-node-still-heard", scenario: "nodes-come-and-go", violates: &[Property::Membership] },
+    Mutant { name: "fenced-file-is-fine", scenario: "mistakes-are-not-green", violates: &[Property::GreenMeansSafe] },
+    Mutant { name: "unusable-file-is-fine", scenario: "mistakes-are-not-green", violates: &[Property::GreenMeansSafe] },
+    Mutant { name: "alerts-miss-files", scenario: "mistakes-are-not-green", violates: &[Property::GreenMeansSafe] },
+    Mutant { name: "fenced-uploads-count", scenario: "mistakes-are-not-green", violates: &[Property::GreenMeansSafe] },
+    Mutant {
+        name: "absent-machines-are-fine",
+        scenario: "mistakes-are-not-green",
+        violates: &[Property::GreenMeansSafe],
+    },
+    Mutant {
+        name: "no-destination-is-fine",
+        scenario: "mistakes-are-not-green",
+        violates: &[Property::GreenMeansSafe],
+    },
 ];
 
 /// How many seeds to try for each defect.

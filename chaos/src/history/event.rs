@@ -69,6 +69,35 @@ pub struct RestoredContent {
     pub equals_source: Option<bool>,
 }
 
+/// A row of an application's journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Row {
+    /// Its number.
+    pub seq: u64,
+    /// Its chain, which depends on all rows before it.
+    pub chain: u64,
+    /// It was committed by this time, in milliseconds since the run began.
+    pub committed_ms: u64,
+}
+
+/// What a restore found in the place of a [`Row`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Found {
+    /// It returned a file.
+    Journal {
+        /// The number of its last row.
+        rows: u64,
+        /// The chain of the row with the same number, if there is one.
+        chain: Option<u64>,
+    },
+    /// It failed.
+    Nothing {
+        /// The error.
+        message: String,
+    },
+}
+
 /// An event.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
@@ -257,6 +286,48 @@ pub enum Event {
         sync: u64,
         /// The error.
         message: String,
+    },
+    /// Seawall said whether the backups are safe.
+    HealthSeen {
+        /// The node or machine that was asked.
+        through: String,
+        /// How it said so, such as `status`, `/safe` or `heartbeat`.
+        view: String,
+        /// When it was asked, in milliseconds since the run began.
+        asked_ms: u64,
+        /// Whether it said that they are.
+        is_green: bool,
+        /// Its words.
+        said: String,
+        /// The exit code of `seawall status`, which must say the same.
+        exit_code: Option<i32>,
+    },
+    /// After a green answer, the newest state was restored from a destination.
+    GreenTested {
+        /// When the question was asked, in milliseconds since the run began.
+        green_ms: u64,
+        /// The lag that is stated for the destination, in milliseconds.
+        lag_ms: u64,
+        /// The application.
+        application: String,
+        /// The destination.
+        source: String,
+        /// The last row that the application had committed this lag before the question. The restore must have it.
+        owed: Row,
+        /// What the restore has there.
+        found: Found,
+    },
+    /// From here on, a machine must not be green.
+    Unprotected {
+        /// The machine.
+        machine: String,
+        /// The reason.
+        why: String,
+    },
+    /// The machine may be green again.
+    Mended {
+        /// The machine.
+        machine: String,
     },
     /// The resources that a process uses.
     Sampled {

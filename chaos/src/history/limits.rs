@@ -11,6 +11,8 @@ pub struct Limits {
     pub commits_at_least: u64,
     /// How long recovery may take after the end of the faults, in milliseconds.
     pub recovery_ms: u64,
+    /// Whether health must be green once the faults are over.
+    pub ends_green: bool,
     /// How long a txid can be restored by its number after its promise, in milliseconds; `None` means for ever. The
     /// newest state can always be restored.
     pub history_kept_ms: Option<u64>,
@@ -46,6 +48,7 @@ impl Default for Limits {
         Self {
             commits_at_least: 100,
             recovery_ms: 120_000,
+            ends_green: true,
             history_kept_ms: None,
             right_outlived_ms: 3_000,
             undisturbed_ms: 20_000,

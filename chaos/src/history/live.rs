@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::event::{Event, Position, Recorded, Wanted};
+use super::event::{Event, Position, Recorded, Row, Wanted};
 use super::generation::Generation;
+use super::trails::Trails;
 
 /// Counts for the progress display.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -30,6 +31,7 @@ pub(super) struct Live {
     last_sync: u64,
     /// The times at which a majority of the nodes was lost for good.
     losses_ms: Vec<u64>,
+    trails: Trails,
 }
 
 #[derive(Default)]
@@ -43,6 +45,7 @@ struct Database {
 
 impl Live {
     pub(super) fn see(&mut self, recorded: &Recorded) {
+        self.trails.see(recorded);
         match &recorded.event {
             Event::Committed { application, database, seq, .. } => {
                 self.seen.commits += 1;
@@ -92,6 +95,10 @@ impl Live {
 
     pub(super) fn last_committed(&self, database: &str) -> u64 {
         self.databases.get(database).map_or(0, |database| database.last_committed)
+    }
+
+    pub(super) fn committed_by(&self, database: &str, application: &str, ms: u64) -> Option<Row> {
+        self.trails.committed_by(database, application, ms)
     }
 
     pub(super) fn promised(&self, database: &str) -> Vec<Wanted> {

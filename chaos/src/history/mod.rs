@@ -6,8 +6,9 @@ mod limits;
 mod live;
 mod reader;
 mod recorder;
+mod trails;
 
-pub use event::{Event, Position, Promise, Recorded, RestoredContent, Wanted};
+pub use event::{Event, Found, Position, Promise, Recorded, RestoredContent, Row, Wanted};
 pub(crate) use generation::Generation;
 pub use limits::{Growth, Limits};
 pub use live::Seen;

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::event::{Event, Recorded, Wanted};
+use super::event::{Event, Recorded, Row, Wanted};
 use super::live::{Live, Seen};
 use super::reader::{ReadError, Reader};
 use crate::journal::Journal;
@@ -89,6 +89,12 @@ impl Recorder {
     /// may have lost rows and no application has reported its state since.
     pub fn last_committed(&self, database: &str) -> u64 {
         self.lock().live.last_committed(database)
+    }
+
+    /// The last row that an application had committed by this time, in milliseconds since the run began. `None` if
+    /// there is none, or if the source may have lost rows since.
+    pub fn committed_by(&self, database: &str, application: &str, ms: u64) -> Option<Row> {
+        self.lock().live.committed_by(database, application, ms)
     }
 
     /// The promised states of a database, in order. The lineage is omitted if it is the newest.

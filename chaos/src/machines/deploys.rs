@@ -177,6 +177,7 @@ impl<'a> Deploys<'a> {
         let last = self.running.pop().context("it was started")?;
         last.wait_for_application(stage);
         self.wait_for_receipt(&last, healed);
+        last.wait_until_green(stage, healed);
         for old in &self.running {
             let what = format!("{}, which was replaced, knows that", old.service.name());
             until(stage, &what, healed, stage.scenario().recovery_limit, || {

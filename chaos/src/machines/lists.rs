@@ -122,6 +122,7 @@ impl<'a> Lists<'a> {
         until(stage, "everything at all destinations", healed, stage.scenario().recovery_limit, || {
             first.syncs.once("all", RECEIPT_TIMEOUT).map(drop).map_err(|error| error.to_string())
         });
+        first.wait_until_green(stage, healed);
         first.service.stop();
         Ok((first, self.machines.into_iter().flatten().collect()))
     }
@@ -209,8 +210,7 @@ impl<'a> Lists<'a> {
 
     /// What `seawall.yml` says of the machines.
     fn keys(&self) -> anyhow::Result<String> {
-        let addresses: Vec<String> = self.addresses()?.into_iter().collect();
-        Ok(format!("machines: [ \"{}\" ]\nsecret: {SECRET}\n", addresses.join("\", \"")))
+        self.addresses().map(keys_of)
     }
 
     /// Where those on the list listen.
@@ -224,6 +224,11 @@ impl<'a> Lists<'a> {
     fn machine(&self, host: usize) -> anyhow::Result<&Machine> {
         self.machines[host].as_ref().with_context(|| format!("nothing runs on host {}", host + 1))
     }
+}
+
+/// What `seawall.yml` says of the machines with these addresses.
+pub(super) fn keys_of(addresses: BTreeSet<String>) -> String {
+    format!("machines: [ \"{}\" ]\nsecret: {SECRET}\n", Vec::from_iter(addresses).join("\", \""))
 }
 
 /// Whether exactly these vote by what `seawall status` says, and all of them answer and have everything.

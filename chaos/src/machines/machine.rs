@@ -18,7 +18,7 @@ use crate::net::Host;
 use crate::process::Launch;
 use crate::service::{Hold, Service};
 use crate::stage::{Stage, told};
-use crate::watch::{Stopper, Syncs};
+use crate::watch::{HealthWatch, Question, Stopper, Syncs};
 
 /// What `seawall run` reads where it is started, and where it listens for `seawall sync`.
 const CONFIGURATION: &str = "seawall.yml";
@@ -39,6 +39,17 @@ const RECEIPT_TIMEOUT: Duration = Duration::from_secs(15);
 /// What a machine that is gone for good is held by; above all numbers of faults.
 const GONE: Hold = Hold::MAX;
 
+/// What a machine is for.
+#[derive(Clone, Copy)]
+pub(super) struct Role<'a> {
+    /// The name of its database.
+    pub(super) database: &'a str,
+    /// The machines whose applications its health speaks for. It has an application if it is among them.
+    pub(super) writers: &'a [&'a str],
+    /// It is asked for each of these again and again.
+    pub(super) receipts: &'static [&'static str],
+}
+
 /// One machine. When it is dropped, everything on it is killed; its disk stays.
 pub(super) struct Machine {
     /// `seawall run`, with the application under it.
@@ -48,6 +59,7 @@ pub(super) struct Machine {
     disk: PathBuf,
     /// Whether the application has found its database since the last start; nothing if there is none.
     has_begun: Option<Arc<AtomicBool>>,
+    health: Arc<HealthWatch>,
     _asking: Asking,
 }
 
@@ -60,6 +72,14 @@ impl Machine {
         host: &Host,
         receipts: &'static [&'static str],
     ) -> anyhow::Result<Self> {
+        let plan = stage.scenario().applications.first().context("somebody has to write")?;
+        let writers: &[&str] = if receipts.is_empty() { &[] } else { &[&name] };
+        Self::in_role(stage, &name, host, Role { database: &plan.database, writers, receipts })
+    }
+
+    /// The same in any role. It has the disk of an earlier machine of this name, if there was one.
+    pub(super) fn in_role(stage: &Stage, name: &str, host: &Host, role: Role<'_>) -> anyhow::Result<Self> {
+        let (has_application, name) = (role.writers.contains(&name), name.to_owned());
         let directory = stage.directory().join(DIRECTORY);
         let disk = directory.join(&name);
         fs::create_dir_all(&disk).with_context(|| format!("{} cannot be made", disk.display()))?;
@@ -67,7 +87,7 @@ impl Machine {
         let application = Application {
             name: name.clone(),
             language: plan.language,
-            database: plan.database.clone(),
+            database: role.database.to_owned(),
             path: disk.join(DATABASE),
             rate: plan.rate,
         };
@@ -76,10 +96,10 @@ impl Machine {
             host: host.clone(),
             agent: name.clone(),
             socket: disk.join(SOCKET),
-            database: plan.database.clone(),
+            database: role.database.to_owned(),
             recorder: stage.recorder().clone(),
         };
-        let has_begun = (!receipts.is_empty()).then(Arc::<AtomicBool>::default);
+        let has_begun = has_application.then(Arc::<AtomicBool>::default);
         let (tool, recorder, begun) = (stage.tool().clone(), stage.recorder().clone(), has_begun.clone());
         let (log, label, home) = (directory.join(format!("{name}.log")), name.clone(), disk.clone());
         let address = host.address().to_string();
@@ -101,20 +121,27 @@ impl Machine {
             let launch = launch.directory(&home).environment("SEAWALL_MACHINE", &address);
             Ok(tool.environment().iter().fold(launch, |launch, (key, value)| launch.environment(key, value)))
         });
-        let asking = Asking::begin(&syncs, receipts);
-        let machine = Self { service, syncs, disk, has_begun, _asking: asking };
+        let writers = role.writers.iter().map(|&writer| writer.to_owned()).collect();
+        let health = Arc::new(HealthWatch::new(stage, &[(role.database.to_owned(), writers)].into()));
+        let mut asking = Asking::begin(&syncs, role.receipts);
+        if has_application {
+            let (health, syncs, disk, over) = (Arc::clone(&health), syncs.clone(), disk.clone(), asking.over.clone());
+            asking.threads.push(thread::spawn(move || health.keep_asking(|| Some(question(&syncs, &disk)), &over)));
+        }
+        let machine = Self { service, syncs, disk, has_begun, health, _asking: asking };
         machine.configure(stage, "")?;
         Ok(machine)
     }
 
     /// Writes its `seawall.yml`, with `more` keys beside the database and the destinations.
     pub(super) fn configure(&self, stage: &Stage, more: &str) -> io::Result<()> {
-        let text = format!(
-            "databases: [ {{ path: {DATABASE}, name: \"{}\" }} ]\ndestinations:\n{}{more}",
-            self.syncs.database,
-            stage.destination_sections()
-        );
-        fs::write(self.configuration(), text)
+        let (database, destinations) = (self.database_entry(), stage.destination_sections());
+        fs::write(self.configuration(), format!("databases: [ {database} ]\ndestinations:\n{destinations}{more}"))
+    }
+
+    /// What `seawall.yml` says of its database.
+    pub(super) fn database_entry(&self) -> String {
+        format!("{{ path: {DATABASE}, name: \"{}\" }}", self.syncs.database)
     }
 
     /// Its `seawall.yml`.
@@ -142,6 +169,22 @@ impl Machine {
         });
     }
 
+    /// Asks for its health, and puts a green answer to the test. The error says why it is not green.
+    pub(super) fn ask_and_test(&self) -> Result<(), String> {
+        self.health.ask_and_test(&question(&self.syncs, &self.disk))
+    }
+
+    /// Waits until its health is green, and writes down how long that took.
+    pub(super) fn wait_until_green(&self, stage: &Stage, since: Instant) {
+        let what = format!("green health of {}", self.service.name());
+        until(stage, &what, since, stage.scenario().recovery_limit, || self.ask_and_test());
+    }
+
+    /// Takes in what another view of its health said when it was asked at `asked_ms`.
+    pub(super) fn saw(&self, view: &str, asked_ms: u64, is_green: bool, said: String) {
+        self.health.saw(self.service.name(), view, asked_ms, is_green, said);
+    }
+
     /// Kills it, and starts it again with its disk.
     pub(super) fn restart(&self, fault: Hold) -> io::Result<()> {
         self.service.kill(fault);
@@ -158,7 +201,13 @@ impl Machine {
     }
 }
 
-/// Asks for receipts until it is dropped.
+/// `seawall status`, next to the machine's `seawall.yml`.
+fn question(syncs: &Syncs, disk: &Path) -> Question {
+    let tool = syncs.tool.clone().within(disk.to_owned());
+    Question { through: syncs.agent.clone(), tool, host: syncs.host.clone(), arguments: Vec::new() }
+}
+
+/// Asks for receipts and health until it is dropped.
 struct Asking {
     over: Stopper,
     threads: Vec<JoinHandle<()>>,

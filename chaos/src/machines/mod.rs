@@ -4,6 +4,8 @@
 mod deploys;
 mod lists;
 mod machine;
+mod mistakes;
+mod views;
 
 use std::fs;
 use std::io;
@@ -50,6 +52,7 @@ pub(crate) fn play(stage: &Stage, machines: Machines, seed: u64, span: Duration,
             }
             lists.finish(say)?
         }
+        Machines::Mistaken => (mistakes::play(stage, span, say)?, Vec::new()),
     };
     say("restoring");
     restore(stage, &last, &others)?;

@@ -56,8 +56,13 @@ impl Operator<'_> {
             let stage = self.stage;
             let status = stage.tool().status(stage.operator(), &node.address(), TIMEOUT);
             let status = status.map_err(|error| error.to_string())?;
-            let problem = status.get("problem").and_then(Value::as_str).unwrap_or_default();
-            if problem.contains("was removed from the cluster") { Ok(()) } else { Err(status.to_string()) }
+            let problems = status["problems"].as_array().map_or(&[][..], Vec::as_slice);
+            let mut told = problems.iter().filter_map(|problem| problem["what"].as_str());
+            if told.any(|what| what.contains("was removed from the cluster")) {
+                Ok(())
+            } else {
+                Err(status.to_string())
+            }
         })
     }
 

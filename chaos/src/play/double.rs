@@ -50,7 +50,7 @@ fn ask_for_both(stage: &Stage, agent: &Agent, double: &Double) -> anyhow::Result
         let restore = |wanted: Wanted| -> anyhow::Result<Result<Option<u64>, String>> {
             let directory = tempfile::tempdir_in(stage.scratch())?;
             let (mut source, output) = (destination.source(&agent.database), directory.path().join("restored.db"));
-            source.arguments.extend(arguments(wanted, stage));
+            source.arguments.extend(arguments(wanted, stage.recorder()));
             if let Err(error) = stage.tool().restore(stage.operator(), &source, &output, TIMEOUT) {
                 return Ok(Err(error.to_string()));
             }

@@ -38,6 +38,7 @@ scenarios!(
     "leadership-is-handed-over",
     "links-are-narrow",
     "links-are-slow-and-lossy",
+    "mistakes-are-not-green",
     "nodes-are-replaced",
     "nodes-come-and-go",
     "packets-are-lost-one-way",

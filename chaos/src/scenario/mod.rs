@@ -80,6 +80,8 @@ pub enum Machines {
     Deployed,
     /// They keep it together, and their list changes.
     Listed,
+    /// Mistakes leave their applications without a backup.
+    Mistaken,
 }
 
 /// The disk of a node's data directory.
@@ -170,6 +172,12 @@ impl Scenario {
     /// Whether nodes and agents start with the previous version of the program.
     pub fn needs_previous(&self) -> bool {
         self.operations.iter().any(|plan| plan.task.needs_previous())
+    }
+
+    /// Whether health must be green in the end. It need not if the previous version runs, which may be unable to prove
+    /// it, or if another cluster has left its history at the destinations, which verification reports for good.
+    pub fn ends_green(&self) -> bool {
+        !self.needs_previous() && self.faults.iter().all(|plan| plan.action != Action::DoubleCluster)
     }
 
     /// Whether hosts need separate networks and names.

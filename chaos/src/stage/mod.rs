@@ -10,6 +10,7 @@ mod security;
 mod sources;
 mod uninvited;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,7 +25,7 @@ use crate::net::{Host, Network};
 use crate::scenario::{Action, Scenario};
 use crate::service::Service;
 use crate::tool::Tool;
-use crate::watch::Syncs;
+use crate::watch::{HealthWatch, Question, Syncs};
 
 pub use agent::Agent;
 use agent::Surroundings;
@@ -299,6 +300,22 @@ impl Stage {
             database: agent.database.clone(),
             recorder: self.recorder.clone(),
         }
+    }
+
+    /// Watches the health of the cluster of nodes.
+    pub(crate) fn health_watch(&self) -> HealthWatch {
+        let mut databases: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (number, plan) in (1..).zip(&self.scenario.applications) {
+            databases.entry(plan.database.clone()).or_default().push(application_name(number));
+        }
+        HealthWatch::new(self, &databases)
+    }
+
+    /// How the operator asks this node for its health.
+    pub(crate) fn question(&self, node: &Node) -> Question {
+        let arguments = [&["--cluster".into(), node.address().into()], self.tool.client()].concat();
+        let through = node.service.name().to_owned();
+        Question { through, tool: self.tool.clone(), host: self.operator.clone(), arguments }
     }
 
     /// The id of the leader, as far as the nodes know it.

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::health::Health;
 use super::lineages::Lineages;
 use super::machines::Machines;
 use super::outcome::{Counts, Recovery};
 use super::rights::Rights;
 use super::source::{Rest, Source};
-use crate::history::{Event, Limits, Position, Promise, Recorded, RestoredContent, Wanted};
+use crate::history::{Event, Found, Limits, Position, Promise, Recorded, RestoredContent, Wanted};
 
 /// The line and time of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -189,6 +190,7 @@ pub(super) struct Facts {
     pub(super) counts: Counts,
     pub(super) commit_times_us: Vec<u64>,
     pub(super) rights: Rights,
+    pub(super) health: Health,
     pub(super) old_copies: Vec<OldCopy>,
     pub(super) doubles: Vec<Double>,
     /// The times at which a majority of the nodes was lost for good.
@@ -205,6 +207,7 @@ impl Facts {
         self.last = Some(at);
         self.counts.duration_ms = at.ms;
         self.rights.see(at, &recorded.event, &self.limits);
+        self.health.see(at, &recorded.event);
         if self.has_no_nodes() {
             self.machines.see(at, &recorded.event);
         }
@@ -220,6 +223,15 @@ impl Facts {
             Event::JournalAtRest { .. } => {}
             // These are handled by `rights`.
             Event::RightTaken { .. } | Event::RightGiven { .. } | Event::Trespassed { .. } => {}
+            // These are handled by `health`.
+            Event::Unprotected { .. } | Event::Mended { .. } => {}
+            Event::HealthSeen { is_green, .. } => {
+                self.counts.health_answers += 1;
+                self.counts.green_answers += u64::from(*is_green);
+            }
+            Event::GreenTested { found, .. } => {
+                self.counts.green_tests += u64::from(matches!(found, Found::Journal { .. }));
+            }
             Event::OperationBegan { operation, what, joins, leaves } => {
                 self.counts.operations += 1;
                 let (what, joins, leaves) = (what.clone(), joins.clone(), leaves.clone());

@@ -164,7 +164,7 @@ mod tests {
             destinations: vec!["s3".to_owned()],
             databases: vec![database()],
             version: "0".to_owned(),
-            limits: Limits { commits_at_least: 1, ..Limits::default() },
+            limits: Limits { commits_at_least: 1, ends_green: false, ..Limits::default() },
         };
         let mut events = vec![
             began,

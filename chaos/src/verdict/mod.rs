@@ -3,6 +3,7 @@
 
 mod copies;
 mod facts;
+mod health;
 mod lineages;
 mod machines;
 mod membership;
@@ -52,6 +53,7 @@ impl Judge {
             writers::check(&facts, &mut found);
         }
         copies::check(&facts, &mut found);
+        health::check(&facts, &mut found);
         rights::check(&facts, &mut found);
         recovery::check(&facts, &mut found);
         membership::check(&facts, &mut found);

@@ -15,6 +15,8 @@ pub enum Property {
     NothingLost,
     /// Restores return no wrong data.
     NeverWrong,
+    /// Health is only green while the destinations have what was committed the stated lag ago.
+    GreenMeansSafe,
     /// Each epoch has one writer.
     OneWriter,
     /// An old copy of a database does not become its newest state.
@@ -40,6 +42,7 @@ impl Property {
         match self {
             Self::NothingLost => "a promised state was lost",
             Self::NeverWrong => "a restore returned wrong data",
+            Self::GreenMeansSafe => "health was green, but commits were not safe",
             Self::OneWriter => "there were two writers",
             Self::OneHistory => "histories were mixed up",
             Self::LeftAlone => "the application's database was affected",
@@ -87,6 +90,12 @@ pub struct Counts {
     pub equal_to_source: u64,
     /// Restores that failed.
     pub failed_restores: u64,
+    /// Answers to the question whether the backups are safe.
+    pub health_answers: u64,
+    /// How many of them were green.
+    pub green_answers: u64,
+    /// How often a row was looked for in a restore after a green answer.
+    pub green_tests: u64,
     /// Faults.
     pub faults: u64,
     /// Tasks that an operator started.
@@ -195,6 +204,11 @@ impl fmt::Display for Counts {
             self.faults,
             self.operations,
             Seconds(self.duration_ms),
+        )?;
+        writeln!(
+            out,
+            "health was green in {} of {} answers, and tested against {} restored rows",
+            self.green_answers, self.health_answers, self.green_tests
         )?;
         if let Some(CommitTimes { median_us, p99_us, longest_us }) = self.commit_times {
             let [median, p99, longest] = [median_us, p99_us, longest_us].map(|us| us as f64 / 1e3);

@@ -2,7 +2,7 @@
 
 use super::Property;
 use super::testing::{APPLICATIONS, DATABASE, checksum};
-use crate::history::{Event, Promise, Recorded, RestoredContent, Wanted};
+use crate::history::{Event, Found, Promise, Recorded, RestoredContent, Wanted};
 
 /// A planted violation: its name, the property that it violates, and the change to the history.
 pub(super) type Plant = (&'static str, Property, fn(&mut Vec<Recorded>));
@@ -70,6 +70,21 @@ fn double(history: &mut Vec<Recorded>, refusal: Option<&str>, problem: Option<&s
     insert_before_the_healing(history, Event::BothHistoriesAsked { database, source, refusal, problem });
 }
 
+/// Changes what the last restore after a green answer has found.
+fn green(history: &mut [Recorded], instead: &Found) {
+    last(history, |event| match event {
+        Event::GreenTested { found, .. } => {
+            *found = instead.clone();
+            true
+        }
+        _ => false,
+    });
+}
+
+fn unprotected(history: &mut Vec<Recorded>, machine: &str) {
+    insert_before_the_healing(history, Event::Unprotected { machine: machine.into(), why: "it is fenced".into() });
+}
+
 /// A task that changes no members.
 fn operation(operation: u32) -> Event {
     Event::OperationBegan { operation, what: "transfer leadership".into(), joins: None, leaves: None }
@@ -134,6 +149,30 @@ pub(super) const PLANTS: &[Plant] = &[
             }
             _ => false,
         });
+    }),
+    ("green while a destination is behind", Property::GreenMeansSafe, |history| {
+        green(history, &Found::Journal { rows: 0, chain: None });
+    }),
+    ("green while a destination has another history", Property::GreenMeansSafe, |history| {
+        green(history, &Found::Journal { rows: 1000, chain: Some(u64::MAX) });
+    }),
+    ("green while nothing can be restored", Property::GreenMeansSafe, |history| {
+        green(history, &Found::Nothing { message: "there is no such database".into() });
+    }),
+    ("green while a machine is unprotected", Property::GreenMeansSafe, |history| unprotected(history, "node-2")),
+    ("the exit code of status disagrees", Property::GreenMeansSafe, |history| {
+        last(history, |event| match event {
+            Event::HealthSeen { is_green, .. } => {
+                *is_green = false;
+                true
+            }
+            _ => false,
+        });
+    }),
+    ("an unprotected machine never answers", Property::Vacuous, |history| unprotected(history, "node-9")),
+    ("never green after the faults", Property::Vacuous, |history| {
+        let seen = history.iter().rposition(|recorded| matches!(recorded.event, Event::HealthSeen { .. })).unwrap();
+        history.remove(seen);
     }),
     ("an older epoch promises", Property::OneWriter, |history| promise(history, |promise| promise.epoch = 0)),
     ("no claim was logged", Property::Vacuous, |history| {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{Event, Limits, Position, Promise, Recorded, RestoredContent, Wanted};
+use crate::history::{Event, Found, Limits, Position, Promise, Recorded, RestoredContent, Row, Wanted};
 
 pub(super) const DATABASE: &str = "app";
 pub(super) const APPLICATIONS: [&str; 2] = ["one", "two"];
@@ -112,6 +112,7 @@ impl Story {
         let (seq, chain) = self.last();
         self.now(Event::SourceAtRest { database: DATABASE.into(), seq, chain, unreported: self.numbered() });
         self.step(Step::Sync { all: true });
+        self.green(Found::Journal { rows: seq, chain: Some(chain) });
         self.now(Event::Sampled { process: "node-1".into(), pid: 5, resident_bytes: 9, descriptors: 9, disk_bytes: 9 });
         let elsewhere = DESTINATIONS.into_iter().chain(["any"]).map(str::to_owned);
         for source in self.members().into_iter().chain(elsewhere) {
@@ -187,6 +188,7 @@ impl Story {
                     at_rest: false,
                     message: "no answer".into(),
                 });
+                self.green(Found::Nothing { message: "no answer".into() });
                 self.now(Event::FaultEnded { fault: 1 });
             }
             Step::Withdrawal => {
@@ -219,6 +221,15 @@ impl Story {
                 self.step(Step::Sync { all: false });
             }
         }
+    }
+
+    /// Health is green, and a restore finds this in the place of the last row.
+    fn green(&mut self, found: Found) {
+        let (asked_ms, (seq, chain)) = (self.history.len() as u64 * 10, self.last());
+        let (through, view, said) = ("node-2".into(), "status".into(), "Safe".into());
+        self.now(Event::HealthSeen { through, view, asked_ms, is_green: true, said, exit_code: Some(0) });
+        let (application, owed) = (APPLICATIONS[0].into(), Row { seq, chain, committed_ms: asked_ms - 10 });
+        self.now(Event::GreenTested { green_ms: asked_ms, lag_ms: 10, application, source: "s3".into(), owed, found });
     }
 
     fn members(&self) -> Vec<String> {
