@@ -216,7 +216,8 @@ mod tests {
         let (mut cluster, mut hashes) = (ClusterState::default(), DatabaseHashes::default());
         let mut seen = BTreeSet::new();
         for (index, database) in ["b", "d", "a", "c", "b"].into_iter().enumerate() {
-            let claim = v1::ClaimCommand { database: database.to_owned(), ..v1::ClaimCommand::default() };
+            let judged = cluster.judged(&database.parse().unwrap());
+            let claim = v1::ClaimCommand { database: database.to_owned(), judged, ..v1::ClaimCommand::default() };
             cluster.apply(&v1::Command { command: Some(Command::Claim(claim)) }, index as u64, 0);
             let updated = hashes.update(&cluster);
             assert_eq!(updated, DatabaseHashes::default().update(&cluster));

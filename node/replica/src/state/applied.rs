@@ -13,6 +13,8 @@ pub enum Applied {
         /// The head that it continues.
         head: v1::Head,
     },
+    /// The claim was not granted: a commit or another claim came between the leader's judgement and the claim.
+    Overtaken,
     /// A part was accepted. Only the last part changes the head.
     Appended {
         /// The newest committed state.

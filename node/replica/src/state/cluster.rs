@@ -11,6 +11,7 @@ use seawall_proto::v1::command::Command;
 
 use super::database::DatabaseState;
 use super::removal::RemovedDatabase;
+use super::view::judged;
 use crate::state::{Applied, SegmentRecord};
 
 /// Everything that the applied log has produced, except for the position log.
@@ -91,10 +92,7 @@ impl ClusterState {
     pub fn apply(&mut self, command: &v1::Command, index: u64, payload_len: u32) -> Effect {
         match &command.command {
             Some(Command::Claim(claim)) => match claim.database.parse::<DatabaseName>() {
-                Ok(name) => {
-                    let database = self.databases.entry(name).or_insert_with(|| Arc::new(DatabaseState::begin(claim)));
-                    Arc::make_mut(database).claim(claim, index).into()
-                }
+                Ok(name) => self.claim(name, claim, index).into(),
                 Err(error) => refuse(error.to_string()),
             },
             Some(Command::Append(append)) => self.append(append, index, payload_len),
@@ -155,6 +153,20 @@ impl ClusterState {
 
     fn database_mut(&mut self, name: &str) -> Option<&mut DatabaseState> {
         self.databases.get_mut(&name.parse::<DatabaseName>().ok()?).map(Arc::make_mut)
+    }
+
+    /// The leader judges a file by the state that it has applied. Entries before the claim may change that state.
+    fn claim(&mut self, name: DatabaseName, claim: &v1::ClaimCommand, index: u64) -> Applied {
+        if claim.judged != self.judged(&name) {
+            return Applied::Overtaken;
+        }
+        let database = self.databases.entry(name).or_insert_with(|| Arc::new(DatabaseState::begin(claim)));
+        Arc::make_mut(database).claim(claim, index)
+    }
+
+    /// What a claim of the database must name to be granted; `None` for an unknown database.
+    pub(crate) fn judged(&self, name: &DatabaseName) -> Option<v1::JudgedState> {
+        self.databases.get(name).map(|database| judged(&database.head, database.epoch))
     }
 
     fn append(&mut self, append: &v1::AppendCommand, index: u64, payload_len: u32) -> Effect {

@@ -11,11 +11,13 @@ fn name() -> DatabaseName {
     "app".parse().unwrap()
 }
 
-fn claim(agent_id: u64) -> v1::Command {
+/// A claim that was judged by `state`.
+fn claim(state: &ClusterState, agent_id: u64) -> v1::Command {
     let claim = v1::ClaimCommand {
         database: "app".to_owned(),
         agent_id,
         agent_label: format!("host{agent_id}"),
+        judged: state.judged(&name()),
         ..v1::ClaimCommand::default()
     };
     v1::Command { command: Some(Command::Claim(claim)) }
@@ -59,16 +61,33 @@ fn refusal(effect: &Effect) -> Option<Reason> {
 fn first_claim_begins_lineage_one_and_the_next_raises_the_epoch() {
     let mut state = ClusterState::default();
     let head = v1::Head { lineage: 1, ..v1::Head::default() };
-    assert_eq!(state.apply(&claim(7), 1, 0).applied, Applied::Claimed { epoch: Epoch(1), head: head.clone() });
-    assert_eq!(state.apply(&claim(8), 2, 0).applied, Applied::Claimed { epoch: Epoch(2), head });
+    assert_eq!(state.apply(&claim(&state, 7), 1, 0).applied, Applied::Claimed { epoch: Epoch(1), head: head.clone() });
+    assert_eq!(state.apply(&claim(&state, 8), 2, 0).applied, Applied::Claimed { epoch: Epoch(2), head });
     assert_eq!(state.databases()[&name()].agent_id, 8);
+}
+
+#[test]
+fn a_claim_is_granted_only_for_the_state_that_was_judged() {
+    let mut state = ClusterState::default();
+    let mut is_overtaken_by = |first: &dyn Fn(&ClusterState) -> v1::Command| {
+        let late = claim(&state, 9);
+        state.apply(&first(&state), 1, LEN);
+        let before = state.clone();
+        state.apply(&late, 2, 0).applied == Applied::Overtaken && state == before
+    };
+    assert!(is_overtaken_by(&|state| claim(state, 1)), "the first claim");
+    assert!(is_overtaken_by(&|_| append(1, 0, part(1, 1, 0, 5))), "a commit");
+    assert!(is_overtaken_by(&|state| claim(state, 2)), "another claim");
+    let unfinished = v1::SegmentPart { is_last: false, ..part(2, 2, 5, 6) };
+    seawall_host::real::install();
+    assert!(!is_overtaken_by(&|_| append(2, 0, unfinished.clone())), "nobody was promised that part");
 }
 
 #[test]
 fn refuses_an_append_of_an_older_epoch_and_one_that_does_not_continue_the_head() {
     let mut state = ClusterState::default();
-    state.apply(&claim(1), 1, 0);
-    state.apply(&claim(2), 2, 0);
+    state.apply(&claim(&state, 1), 1, 0);
+    state.apply(&claim(&state, 2), 2, 0);
     assert_eq!(refusal(&state.apply(&append(1, 0, part(1, 1, 0, 5)), 3, LEN)), Some(Reason::Fenced));
     assert_eq!(refusal(&state.apply(&append(2, 0, part(2, 2, 0, 5)), 4, LEN)), Some(Reason::NotAdjacent));
     assert_eq!(refusal(&state.apply(&append(2, 0, part(1, 1, 9, 5)), 5, LEN)), Some(Reason::NotAdjacent));
@@ -81,7 +100,7 @@ fn refuses_an_append_of_an_older_epoch_and_one_that_does_not_continue_the_head()
 #[test]
 fn a_repeated_append_is_refused_with_the_head_that_covers_it() {
     let mut state = ClusterState::default();
-    state.apply(&claim(1), 1, 0);
+    state.apply(&claim(&state, 1), 1, 0);
     state.apply(&append(1, 0, part(1, 3, 0, 5)), 2, LEN);
     let before = state.clone();
     let again = state.apply(&append(1, 0, part(1, 3, 0, 5)), 3, LEN);
@@ -93,7 +112,7 @@ fn a_repeated_append_is_refused_with_the_head_that_covers_it() {
 #[test]
 fn a_segment_in_parts_is_visible_at_its_last_part_only() {
     let mut state = ClusterState::default();
-    state.apply(&claim(1), 1, 0);
+    state.apply(&claim(&state, 1), 1, 0);
     for number in 0..3 {
         let mut one = part(1, 1, 0, 5);
         (one.part, one.is_last) = (number, number == 2);
@@ -114,7 +133,7 @@ fn a_segment_in_parts_is_visible_at_its_last_part_only() {
 #[test]
 fn parts_of_different_streams_never_make_up_one_segment() {
     let mut state = ClusterState::default();
-    state.apply(&claim(1), 1, 0);
+    state.apply(&claim(&state, 1), 1, 0);
     let mut one = part(1, 1, 0, 5);
     one.is_last = false;
     state.apply(&append(1, 4, one.clone()), 2, LEN);
@@ -128,11 +147,11 @@ fn parts_of_different_streams_never_make_up_one_segment() {
 fn a_claim_aborts_a_segment_in_parts() {
     seawall_host::real::install();
     let mut state = ClusterState::default();
-    state.apply(&claim(1), 1, 0);
+    state.apply(&claim(&state, 1), 1, 0);
     let mut one = part(1, 1, 0, 5);
     one.is_last = false;
     state.apply(&append(1, 4, one.clone()), 2, LEN);
-    state.apply(&claim(2), 3, 0);
+    state.apply(&claim(&state, 2), 3, 0);
     (one.part, one.is_last) = (1, true);
     assert_eq!(refusal(&state.apply(&append(2, 4, one), 4, LEN)), Some(Reason::NotAdjacent));
 }
@@ -140,7 +159,7 @@ fn a_claim_aborts_a_segment_in_parts() {
 #[test]
 fn commit_times_and_progress_only_rise() {
     let mut state = ClusterState::default();
-    state.apply(&claim(1), 1, 0);
+    state.apply(&claim(&state, 1), 1, 0);
     state.apply(&append(1, 0, part(1, 4, 0, 5)), 2, LEN);
     let mut early = part(5, 5, 5, 6);
     early.commit_time_ms = 10;
@@ -175,7 +194,7 @@ fn commit_times_and_progress_only_rise() {
 #[test]
 fn an_abandoned_segment_is_dropped_only_for_its_own_stream() {
     let mut state = ClusterState::default();
-    state.apply(&claim(1), 1, 0);
+    state.apply(&claim(&state, 1), 1, 0);
     let first = v1::SegmentPart { is_last: false, ..part(1, 9, 0, 5) };
     let stream = 7;
     state.apply(&append(1, stream, first), 2, LEN);
@@ -199,7 +218,7 @@ fn an_abandoned_segment_is_dropped_only_for_its_own_stream() {
 #[test]
 fn only_the_agent_that_has_a_database_releases_it() {
     let mut state = ClusterState::default();
-    state.apply(&claim(7), 1, 0);
+    state.apply(&claim(&state, 7), 1, 0);
     let release_of = |agent_id, epoch| v1::Command {
         command: Some(Command::Release(v1::ReleaseCommand { database: "app".to_owned(), agent_id, epoch })),
     };
@@ -209,11 +228,11 @@ fn only_the_agent_that_has_a_database_releases_it() {
     let before = state.databases()[&name()].clone();
     state.apply(&release(7), 3, 0);
     assert_eq!(*state.databases()[&name()], DatabaseState { agent_id: 0, ..DatabaseState::clone(&before) });
-    state.apply(&claim(8), 4, 0);
+    state.apply(&claim(&state, 8), 4, 0);
     assert_eq!(state.databases()[&name()].agent_id, 8);
 
     // The file was deleted and created again: the release of the first claim may arrive after the second claim.
-    state.apply(&claim(8), 5, 0);
+    state.apply(&claim(&state, 8), 5, 0);
     let epoch = state.databases()[&name()].epoch.0;
     state.apply(&release_of(8, epoch - 1), 6, 0);
     assert_eq!(state.databases()[&name()].agent_id, 8);
@@ -225,7 +244,7 @@ fn only_the_agent_that_has_a_database_releases_it() {
 fn a_destination_is_detached_where_it_was_judged_and_until_it_gets_on() {
     seawall_host::real::install();
     let mut state = ClusterState::default();
-    state.apply(&claim(1), 1, 0);
+    state.apply(&claim(&state, 1), 1, 0);
     state.apply(&append(1, 0, part(1, 9, 0, 5)), 2, LEN);
     let news = |watermark, detached| v1::Command {
         command: Some(Command::Progress(v1::ProgressCommand {
@@ -274,14 +293,14 @@ fn commands() -> impl Strategy<Value = Vec<v1::Command>> {
         },
     );
     let one = prop_oneof![
-        1 => (0u64..3).prop_map(claim),
+        1 => (0u64..3).prop_map(|agent_id| claim(&ClusterState::default(), agent_id)),
         12 => (0u64..4, 0u64..2, part).prop_map(|(epoch, stream, part)| append(epoch, stream, part)),
         1 => Just(v1::Command { command: None }),
     ];
     prop::collection::vec(one, 0..200)
 }
 
-/// Makes random appends follow the head often, so that long histories occur, too.
+/// Makes random claims and appends follow the head often, so that long histories occur, too.
 fn steered(mut commands: Vec<v1::Command>, steer: Vec<bool>) -> Vec<v1::Command> {
     let mut state = ClusterState::default();
     for (at, command) in commands.iter_mut().enumerate() {
@@ -293,6 +312,9 @@ fn steered(mut commands: Vec<v1::Command>, steer: Vec<bool>) -> Vec<v1::Command>
             append.epoch = database.epoch.0;
             (part.first, part.last) = (database.head.txid + 1, database.head.txid + 1 + length);
             part.checksum_before = database.head.checksum;
+        }
+        if let (Some(Command::Claim(claim)), Some(true)) = (&mut command.command, steer.get(at)) {
+            claim.judged = state.judged(&name());
         }
         state.apply(command, at as u64, LEN);
     }
@@ -341,7 +363,7 @@ proptest! {
 #[test]
 fn of_verifications_the_newest_counts_and_is_in_the_manifest() {
     let mut state = ClusterState::default();
-    state.apply(&claim(1), 1, 0);
+    state.apply(&claim(&state, 1), 1, 0);
     let found = |time_ms, lineage, text: &str| v1::Command {
         command: Some(Command::Progress(v1::ProgressCommand {
             verifications: vec![v1::VerificationResult {
@@ -371,7 +393,7 @@ fn of_verifications_the_newest_counts_and_is_in_the_manifest() {
 #[test]
 fn names_are_encrypted_with_the_first_key_for_good() {
     let mut state = ClusterState::default();
-    state.apply(&claim(1), 1, 0);
+    state.apply(&claim(&state, 1), 1, 0);
     let key = |bytes: &[u8]| v1::Command {
         command: Some(Command::Progress(v1::ProgressCommand {
             name_keys: vec![v1::NameKey { database: "app".to_owned(), key: bytes.to_vec().into() }],

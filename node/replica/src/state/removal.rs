@@ -126,7 +126,8 @@ mod tests {
     }
 
     fn claim(state: &mut ClusterState, lineage: u64) {
-        let claim = v1::ClaimCommand { database: "app".to_owned(), lineage, agent_id: 1, ..Default::default() };
+        let judged = state.judged(&"app".parse().unwrap());
+        let claim = v1::ClaimCommand { database: "app".to_owned(), lineage, agent_id: 1, judged, ..Default::default() };
         state.apply(&v1::Command { command: Some(Command::Claim(claim)) }, 1, 0);
     }
 

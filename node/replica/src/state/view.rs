@@ -43,7 +43,17 @@ pub struct DatabaseView {
     pub name_key: Option<[u8; 16]>,
 }
 
+/// Names a database's newest state and its epoch in a claim.
+pub(super) fn judged(head: &v1::Head, epoch: Epoch) -> v1::JudgedState {
+    v1::JudgedState { lineage: head.lineage, txid: head.txid, epoch: epoch.0 }
+}
+
 impl DatabaseView {
+    /// Names this view in a claim that was judged by it.
+    pub fn judged(&self) -> v1::JudgedState {
+        judged(&self.head, self.epoch)
+    }
+
     /// Whether the lineage belongs to this cluster. The cluster must not judge, repair or delete objects of any other
     /// lineage.
     pub fn is_own(&self, lineage: Lineage) -> bool {

@@ -31,7 +31,7 @@ use seawall_host::net::Credentials;
 use seawall_host::probe::{mutant, sometimes};
 use seawall_host::random;
 use seawall_host::task::{self, OwnedTask};
-use seawall_host::time::Instant;
+use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::Lineage;
 use seawall_proto::v1::{self, claim_response, get_head_response};
@@ -58,7 +58,7 @@ use crate::service::quota::Quotas;
 
 /// Hashes in one message, and read from an image at a time.
 const HASHES_AT_ONCE: usize = 8192;
-/// How long a linearizable read may take.
+/// How long a linearizable read may take, or the commits that are under way.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The service that agents call.
@@ -128,21 +128,40 @@ async fn watch_leadership(shared: Arc<Shared>) {
 
 impl Shared {
     async fn claim(&self, request: v1::ClaimRequest, caller: &Caller) -> Result<claim_response::Outcome, Status> {
-        use claim_response::{Granted, Held, Outcome};
         let database: DatabaseName = request.database.parse().map_err(|error| invalid(&error))?;
+        if let Some(outcome) = self.judge_and_claim(database.clone(), request.clone(), caller).await? {
+            return Ok(outcome);
+        }
+        // A busy agent could overtake every attempt, so its commits wait during the second one.
+        let overtaken = || Status::unavailable(format!("`{database}` has changed during the claim; claim again"));
+        let _turn = time::timeout(READ_TIMEOUT, self.streams.interrupt(&database)).await.map_err(|_| overtaken())?;
+        self.judge_and_claim(database.clone(), request, caller).await?.ok_or_else(overtaken)
+    }
+
+    /// `None` if the database has changed between the judgement and the claim. Then nothing was granted.
+    async fn judge_and_claim(
+        &self,
+        database: DatabaseName,
+        request: v1::ClaimRequest,
+        caller: &Caller,
+    ) -> Result<Option<claim_response::Outcome>, Status> {
+        use claim_response::{Granted, Held, Outcome};
         let leadership = self.replica.leadership();
         let leading_for = self.streams.observe(&leadership);
         if !leadership.is_leader {
-            return Ok(Outcome::NotLeader(not_leader(leadership.leader_address)));
+            return Ok(Some(Outcome::NotLeader(not_leader(leadership.leader_address))));
         }
-        let time = self.wait_for_clocks().await?;
+        let now = self.wait_for_clocks().await?;
         // This takes time, in which another claim may be granted.
         let successor = self.successor_before_loss(&database, &request).await?;
         let lost_state = if successor.is_none() { self.lost_state(&database, &request).await } else { None };
         let (streaming, granted) = self.streams.holder(&database);
+        let view = self.replica.database(&database);
+        let judged = view.as_ref().map(DatabaseView::judged);
         // `None` if that agent stopped cleanly.
-        let recorded = self.replica.database(&database).filter(|view| view.agent_id != 0);
-        let recorded = recorded.map(|it| Holder { agent_id: it.agent_id, label: it.agent_label, epoch: it.epoch });
+        let recorded = view.as_ref().filter(|view| view.agent_id != 0);
+        let recorded =
+            recorded.map(|it| Holder { agent_id: it.agent_id, label: it.agent_label.clone(), epoch: it.epoch });
         let attends =
             |holder: &Holder| self.streams.connected_agents.last_seen(holder.agent_id, &database).since.is_some();
         let situation = Situation {
@@ -155,24 +174,20 @@ impl Shared {
         };
         if let Some(holder) = claim::held_by(&situation) {
             sometimes("claim refused because another agent ships");
-            let has_shipped = self.replica.database(&database).is_some_and(|view| view.head.txid > 0);
+            let has_shipped = view.as_ref().is_some_and(|view| view.head.txid > 0);
             let is_provisional = situation.present.is_none() || !has_shipped;
-            return Ok(Outcome::Held(Held {
-                agent_label: holder.label.clone(),
-                epoch: holder.epoch.0,
-                is_provisional,
-            }));
+            let held = Held { agent_label: holder.label.clone(), epoch: holder.epoch.0, is_provisional };
+            return Ok(Some(Outcome::Held(held)));
         }
         let is_shipping = situation.present.as_ref().is_some_and(|holder| holder.agent_id != request.agent_id);
         let ousted = claim::held_by(&Situation { take_over: false, ..situation }).cloned();
-        let view = self.replica.database(&database);
         let known = view.as_ref().and_then(|view| view.file);
         let displaced_copy = view.as_ref().map_or(0, |view| displaced_by(view, &request));
         let file = numbered(view.as_ref(), &request);
         let is_same_file = is_same_file(known, request.file);
         let is_undecided = !view.as_ref().is_some_and(DatabaseView::has_newest_state);
         if let Some(other) = successor.filter(|_| is_undecided) {
-            return Ok(Outcome::OtherCopy(other));
+            return Ok(Some(Outcome::OtherCopy(other)));
         }
         match view {
             None => {
@@ -183,9 +198,10 @@ impl Shared {
             Some(view) => match lost_state.filter(|_| is_undecided) {
                 // The file has exactly that state.
                 Some(lost) if lost.found == lost.head => {}
-                Some(lost) => return Ok(Outcome::OtherCopy(lost)),
+                Some(lost) => return Ok(Some(Outcome::OtherCopy(lost))),
                 None => {
-                    return Ok(Outcome::OtherCopy(other_copy(&self.replica, &database, view, request.checksum).await));
+                    let other = other_copy(&self.replica, &database, view, request.checksum).await;
+                    return Ok(Some(Outcome::OtherCopy(other)));
                 }
             },
         }
@@ -195,13 +211,14 @@ impl Shared {
             database: request.database,
             agent_id: request.agent_id,
             agent_label: label.clone(),
-            lineage: if mutant("lineages-counted") { 1 } else { Lineage::new(time.0, random::u64()).0 },
+            lineage: if mutant("lineages-counted") { 1 } else { Lineage::new(now.0, random::u64()).0 },
             cluster: self.replica.cluster().name,
             file,
             noted: request.noted,
             noted_txid: request.last_state.map_or(0, |state| state.txid),
             provenance,
             displaced_copy,
+            judged,
         };
         let command = v1::Command { command: Some(v1::command::Command::Claim(claim)) };
         match self.replica.propose(command, Bytes::new()).await {
@@ -215,16 +232,17 @@ impl Shared {
                     None => caller.audit("claim", Some(&database), &format!("epoch {epoch}: agent {label}")),
                 }
                 // The cluster's time may be unknown by now, but the agent needs one.
-                let cluster_time_ms = self.replica.cluster_time().unwrap_or(time).0;
+                let cluster_time_ms = self.replica.cluster_time().unwrap_or(now).0;
                 let nodes = self.replica.member_addresses();
                 let copy = file.map_or(0, |file| file.copy);
                 let head = Some(v1::Head { wal: head.wal.filter(|_| is_same_file), ..head });
                 let key = self.key_for(&database, request.key).await?;
-                Ok(Outcome::Granted(Granted { epoch: epoch.0, head, cluster_time_ms, nodes, copy, key }))
+                Ok(Some(Outcome::Granted(Granted { epoch: epoch.0, head, cluster_time_ms, nodes, copy, key })))
             }
+            Ok(Applied::Overtaken) => Ok(None),
             Ok(Applied::Refused { message, .. }) => Err(Status::failed_precondition(message)),
             Ok(applied) => Err(Status::internal(format!("a claim was answered with {applied:?}"))),
-            Err(ProposeError::NotLeader { leader_address }) => Ok(Outcome::NotLeader(not_leader(leader_address))),
+            Err(ProposeError::NotLeader { leader_address }) => Ok(Some(Outcome::NotLeader(not_leader(leader_address)))),
             Err(error @ ProposeError::Unknown(_)) => Err(Status::unavailable(format!("{error}; claim again"))),
         }
     }

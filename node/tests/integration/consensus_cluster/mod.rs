@@ -25,6 +25,7 @@ fn images_follow_where_many_databases_are_known_and_others_change_without_pause(
     let leader = &cluster.nodes[cluster.leader()];
     let claim = |replica: &Replica, database: String| {
         let claim = v1::ClaimCommand {
+            judged: replica.database(&database.parse().unwrap()).map(|view| view.judged()),
             database,
             agent_id: 2,
             agent_label: "another".to_owned(),

@@ -258,7 +258,10 @@ impl Cluster {
             ..v1::ClaimCommand::default()
         };
         let granted = wait_for("a claim", || {
-            match self.propose(self.leader(), Command::Claim(claim.clone()), Bytes::new(), Duration::from_secs(5)) {
+            let leader = self.leader();
+            let judged = self.nodes[leader].replica().database(&self.database).map(|view| view.judged());
+            let claim = v1::ClaimCommand { judged, ..claim.clone() };
+            match self.propose(leader, Command::Claim(claim), Bytes::new(), Duration::from_secs(5)) {
                 Ok(Applied::Claimed { epoch, head }) => Some((epoch.0, head.txid)),
                 _ => None,
             }

@@ -316,7 +316,7 @@ impl AppendStream {
             sometimes("stream ended by a newer claim");
             refusal(answer::Reason::Fenced, format!("epoch {epoch} was claimed"))
         } else {
-            refusal(answer::Reason::Unknown, "the agent opened another stream")
+            refusal(answer::Reason::Unknown, "another stream or a claim has interrupted this stream")
         };
         Err(refused.with_head(head))
     }

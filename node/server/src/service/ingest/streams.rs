@@ -11,7 +11,7 @@ use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::Epoch;
 use seawall_proto::v1;
 use seawall_replica::state::Leadership;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedMutexGuard};
 
 use super::attend::ConnectedAgents;
 use super::attendance::{Sightings, judge};
@@ -141,6 +141,20 @@ impl Streams {
         {
             live.signal.displace();
         }
+    }
+
+    /// Ends the open stream, and waits for the outcome of its proposals. Its agent opens another stream, which proposes
+    /// nothing until the result is dropped.
+    pub(super) async fn interrupt(&self, database: &DatabaseName) -> OwnedMutexGuard<()> {
+        let turn = {
+            let mut slots = self.slots.lock();
+            let slot = slots.entry(database.clone()).or_default();
+            if let Some(live) = &slot.live {
+                live.signal.displace();
+            }
+            Arc::clone(&slot.turn)
+        };
+        turn.lock_owned().await
     }
 
     /// Registers stream `id`, and ends one of the same or an older epoch. `None` if one of a newer epoch is open.

@@ -1,6 +1,7 @@
 //! Tests the service of a whole node, as an agent uses it.
 
 mod agents;
+mod take_over;
 mod unread;
 
 use std::path::Path;
