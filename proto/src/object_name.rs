@@ -118,7 +118,8 @@ impl ObjectName {
             return Err(ObjectMismatch::Transactions { lineage, first, last });
         }
         let fits = match self.level {
-            Level::Log => kind != SegmentKind::Squashed,
+            // It has every transaction, or is a skip. Only the footer shows that a skip has no pages.
+            Level::Log => !header.is_snapshot(),
             Level::One | Level::Two => kind == SegmentKind::Squashed,
             Level::Snapshot => header.is_snapshot(),
         };
@@ -142,6 +143,9 @@ impl ObjectName {
     /// They contradict each other.
     pub fn check(&self, summary: &SegmentSummary) -> Result<(), ObjectMismatch> {
         self.check_header(&summary.header)?;
+        if self.level == Level::Log && summary.header.kind == SegmentKind::Squashed && summary.pages > 0 {
+            return Err(ObjectMismatch::Level(self.level));
+        }
         self.check_state(summary.header.last, summary.checksum_after)
     }
 

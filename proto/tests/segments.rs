@@ -573,7 +573,8 @@ fn segments_that_do_not_continue_one_another_are_not_merged() {
     let squashed = second(|header| header.kind = SegmentKind::Squashed, 1000);
     let refused = MergeError::Squashed { first: Txid(2), last: Txid(2) };
     assert_eq!(concat([first.clone(), squashed.clone()]).map(|_| ()), Err(refused));
-    assert!(squash([first, squashed]).is_ok());
+    assert!(squash([first, squashed.clone()]).is_ok());
+    assert_eq!(concat([squashed.clone()]).unwrap().0.concat(), squashed.concat(), "alone, it stays as it is");
     assert_eq!(concat([]).map(|_| ()), Err(MergeError::NoSegments));
     assert_eq!(squash([]).map(|_| ()), Err(MergeError::NoSegments));
 }

@@ -222,10 +222,10 @@ pub(super) async fn lost_by_recovery<'a>(
     patience: &mut Duration,
 ) -> Result<Option<(&'a BackupLocation, Lineage, Txid)>, CommandError> {
     let Some(view) = replica.database(name) else { return Ok(None) };
-    // A recovery logs empty transactions, up to one beyond the last at any destination.
+    // A recovery skips txids, up to one beyond the last at any destination.
     let (lineage, last) = (Lineage(view.head.lineage), Txid(view.head.txid.saturating_sub(1)));
     let newest = replica.segments(name, lineage, last, 1).pop();
-    if !newest.is_some_and(|record| record.first <= last && record.checksum_before == record.checksum_after) {
+    if !newest.is_some_and(|record| record.may_be_skip()) {
         return Ok(None);
     }
     // This cluster's own objects end where its segments end.

@@ -6,6 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
+use seawall_proto::object_name::{Level, ObjectName};
+use seawall_proto::position::Txid;
+use seawall_proto::segment::{SegmentEncoder, SegmentHeader, SegmentIndex, SegmentKind};
+
 use crate::support::application::{self, Contents};
 use crate::support::{Cluster, seawall, stdout, wait_for};
 
@@ -152,6 +156,59 @@ fn a_node_that_is_behind_the_destinations_goes_on_past_them() {
         assert!(Contents::read(&restored).unwrap().commits >= 70, "{source}");
     }
     stdout(&seawall(["verify", "--deep", &lost]));
+}
+
+/// Continues the history of `app` in the directory of a destination by `txids`, as lost nodes would have. Returns the
+/// last txid before that.
+fn advance(destination: &Path, txids: u64) -> u64 {
+    let folder = destination.join("app");
+    let entries = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path());
+    let files = entries(folder.clone()).flat_map(entries).flat_map(entries);
+    let names = files.filter_map(|path| path.strip_prefix(&folder).ok()?.to_str()?.parse::<ObjectName>().ok());
+    let newest = names.filter(|name| name.level == Level::Log).max_by_key(|name| name.last).unwrap();
+    let bytes = fs::read(folder.join(newest.to_string())).unwrap();
+    let end = *SegmentIndex::parse(&bytes).unwrap().summary();
+    let (first, last, checksum) = (newest.last.next(), Txid(newest.last.0 + txids), end.checksum_after);
+    let header = SegmentHeader { first, last, checksum_before: checksum, kind: SegmentKind::Log, ..end.header };
+    let mut encoder = SegmentEncoder::new(header);
+    for _ in 0..txids {
+        encoder.commit(end.page_count, end.last_commit_time_ms, checksum).unwrap();
+    }
+    let name = ObjectName { first, last, ..newest };
+    fs::write(folder.join(name.to_string()), encoder.finish().unwrap().0.concat()).unwrap();
+    newest.last.0
+}
+
+#[test]
+fn a_node_that_has_missed_very_many_commits_skips_their_txids() {
+    const MISSED: u64 = 300_000;
+    let (mut cluster, database) = Cluster::shipping("");
+    application::write(&database, SEED, Some(20));
+    let last = cluster.sync_until_done("app", "all", TIMEOUT);
+    wait_for("every node has all commits", TIMEOUT, || {
+        let nodes = cluster.status().and_then(|status| status["nodes"].as_array().cloned()).unwrap_or_default();
+        nodes.len() == 3 && nodes.iter().all(|node| node["applied"] == nodes[0]["applied"])
+    });
+    (0..3).for_each(|index| cluster.kill_node(index));
+    // Only one of the two destinations is ahead, so the other one gets the skip itself.
+    assert_eq!(advance(&cluster.path("one"), MISSED), last);
+    stdout(&recover(&cluster, 0, &["--yes"]));
+    cluster.start_node_again(0);
+    application::write(&database, SEED, Some(20));
+    assert!(cluster.sync_until_done("app", "all", TIMEOUT) > last + MISSED + 1);
+    compare(&cluster, &database);
+
+    let [ahead, other] = ["one", "two"].map(|name| format!("file://{}/app", cluster.path(name).display()));
+    let at = |source: &str, txid: u64| cluster.restore(source, &["--txid", &txid.to_string()]);
+    for source in [&other, &format!("seawall://{}/app", cluster.address(0))] {
+        assert_eq!(application::read_commits(&at(source, last + MISSED + 1).unwrap()), 20);
+    }
+    let refusal = at(&other, last + 5).unwrap_err();
+    assert!(refusal.contains(&format!("it skipped from txid {last} to {}", last + MISSED + 1)), "{refusal}");
+    at(&ahead, last + 5).unwrap();
+    for source in [&ahead, &other] {
+        stdout(&seawall(["verify", "--deep", source]));
+    }
 }
 
 #[test]

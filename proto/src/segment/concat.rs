@@ -17,23 +17,24 @@ use crate::checksum::is_intact;
 /// Joins adjacent segments into one that keeps every transaction. Each segment is given in pieces, in order.
 ///
 /// The frames of the result are slices of the given pieces, so it needs no memory of its own. Frames are verified by
-/// their CRC32C, but not decompressed. The result is of kind [`SegmentKind::Log`] unless it is a single resync.
+/// their CRC32C, but not decompressed. The result is of kind [`SegmentKind::Log`] unless it is a single segment.
 ///
 /// # Errors
-/// [`MergeError`] if a segment is damaged, is squashed, or does not continue the one before.
+/// [`MergeError`] if a segment is damaged, is one of several and squashed, or does not continue the one before.
 pub fn concat(segments: impl IntoIterator<Item = Vec<Bytes>>) -> Result<(Vec<Bytes>, SegmentSummary), MergeError> {
     let mut chain = Chain::default();
     let mut parts = vec![Bytes::new()];
     let mut table = TransactionTableWriter::default();
     let mut index = Vec::new();
+    let mut squashed = None;
     let (mut crc, mut frames_len, mut frames, mut transactions, mut pages) = (0, 0, 0, 0, 0);
     for pieces in segments {
         let (number, after) = (chain.length(), chain.last());
         let opened = open(pieces).map_err(|cause| MergeError::Segment { number, after, cause })?;
         let summary = opened.index.summary();
         chain.push(summary)?;
-        let SegmentHeader { kind, first, last, .. } = summary.header;
-        if kind == SegmentKind::Squashed {
+        squashed = squashed.or(Some(summary.header).filter(|header| header.kind == SegmentKind::Squashed));
+        if let Some(SegmentHeader { first, last, .. }) = squashed.filter(|_| chain.length() > 1) {
             return Err(MergeError::Squashed { first, last });
         }
         for piece in opened.frames {

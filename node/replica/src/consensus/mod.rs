@@ -13,7 +13,6 @@ mod confirmed_entries;
 mod driver;
 mod election_timeout;
 mod elections;
-mod empty_transactions;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod holdings;
@@ -40,6 +39,7 @@ mod refound;
 mod refusals;
 mod replica;
 pub mod runtime;
+mod skip;
 mod snapshot;
 mod space;
 mod start;
@@ -59,6 +59,7 @@ pub use propose_error::ProposeError;
 pub use recover::{RecoverError, Survivor, Taken};
 pub use refound::{nodes_with_data, refound};
 pub use replica::{DatabaseSizes, Replica};
+pub use skip::SkipError;
 pub use space::{ClusterSpace, Report};
 pub use start::{ConfiguredNode, Consensus, ConsensusOptions, ReleasedLog, StartError, Started};
 

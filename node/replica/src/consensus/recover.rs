@@ -20,10 +20,10 @@ use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::Txid;
 use seawall_proto::{cluster_uuid, v1};
 
-use super::empty_transactions::{self, empty_transactions};
 use super::identity::Identity;
 use super::log_adapter::{decode_head, encode};
 use super::network::{Network, Purpose};
+use super::skip::{SkipError, skip_past};
 use super::snapshot::{self, SnapshotFile};
 use super::start::{ConsensusOptions, StartError, lock, refuse_dismissed};
 use super::types::{self, Entry, EntryPayload, Payload, Request};
@@ -50,18 +50,15 @@ pub enum RecoverError {
          .0.display()
     )]
     Witness(PathBuf),
-    /// A destination has too many transactions that the node lacks.
-    #[error(
-        "`{database}`: {destination} has {more} transactions that this node lacks, too many to skip: remove \
-         {destination} from the configuration, and give it another prefix when you add it again"
-    )]
-    TooFar {
+    /// The txids that a destination has used cannot be skipped.
+    #[error("cannot continue `{database}` after what {destination} has: {cause}")]
+    Skip {
         /// The database.
         database: DatabaseName,
         /// The destination.
         destination: String,
-        /// How many transactions.
-        more: u64,
+        /// Why not.
+        cause: SkipError,
     },
     /// It was recovered too often.
     #[error("the cluster was already recovered 65535 times: start a new one")]
@@ -274,9 +271,9 @@ impl Survivor {
         Ok(())
     }
 
-    /// A txid must never name two states, not even at a destination that is ahead of this node. So empty transactions
-    /// lead past what the destination has. Once an agent is back, it gets everything since as one object, which spans
-    /// them.
+    /// A txid must never name two states, not even at a destination that is ahead of this node. So the node skips
+    /// the txids that the destination has. Once an agent is back, the destination gets everything since as one object,
+    /// which spans them.
     fn continue_after(&self, taken: &[Taken]) -> Result<Vec<(v1::Command, Bytes)>, RecoverError> {
         // A database that was never shipped has no state to continue from.
         let is_ahead = |one: &&Taken| {
@@ -289,7 +286,7 @@ impl Survivor {
                 *before = one;
             }
         }
-        let (mut commands, mut all) = (Vec::new(), 0);
+        let mut commands = Vec::new();
         for one in taken.iter().filter(is_ahead) {
             let Some(database) = self.state.databases().get(&one.database) else { continue };
             let head = furthest[&one.database].last.next().0;
@@ -310,14 +307,9 @@ impl Survivor {
         }
         for (name, one) in furthest {
             let Some(database) = self.state.databases().get(name) else { continue };
-            all += one.last.0 - database.head.txid;
-            if all > empty_transactions::MAX_COUNT {
-                let (database, destination) = (name.clone(), one.destination.clone());
-                return Err(RecoverError::TooFar { database, destination, more: all });
-            }
-            let empty_transactions =
-                empty_transactions(name, (&database.head, database.epoch), one.last.next(), UnixMillis::now());
-            commands.extend(empty_transactions.map_err(io::Error::other)?);
+            let skip = skip_past(name, (&database.head, database.epoch), one.last, UnixMillis::now());
+            let (database, destination) = (name.clone(), one.destination.clone());
+            commands.extend(skip.map_err(|cause| RecoverError::Skip { database, destination, cause })?);
         }
         Ok(commands)
     }

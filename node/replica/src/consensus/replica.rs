@@ -17,13 +17,13 @@ use seawall_proto::v1;
 
 use super::blobs::{self, BlobPeer};
 use super::clocks::{OwnClocks, PeerClocks};
-use super::empty_transactions::{self, empty_transactions};
 use super::identity::Identity;
 use super::live_state::{Inner, LiveState};
 use super::network::Network;
 use super::payloads::Payloads;
 use super::propose_error::ProposeError;
 use super::proposer::{self, Outcome};
+use super::skip::skip_past;
 use super::space::{ClusterSpace, DiskSpace, voter_ids};
 use super::types::Member;
 use super::watch_membership::Dismissal;
@@ -269,21 +269,18 @@ impl Replica {
     /// to there are at a destination, but the cluster has lost them.
     ///
     /// # Errors
-    /// [`ProposeError`], also if the cluster lacks more than 200 000 transactions.
+    /// [`ProposeError`], also for a [`SkipError`](super::SkipError).
     pub async fn continue_after(&self, name: &DatabaseName, last: Txid) -> Result<(), ProposeError> {
         let Some(view) = self.database(name).filter(|view| view.head.txid > 0) else { return Ok(()) };
-        if last.0.saturating_sub(view.head.txid) > empty_transactions::MAX_COUNT {
-            let more = last.0 - view.head.txid;
-            return Err(ProposeError::Unknown(format!("{more} lost transactions are too many to skip")));
-        }
         let now = self.cluster_time().unwrap_or_else(UnixMillis::now);
-        let appends = empty_transactions(name, (&view.head, view.epoch), last.next(), now);
-        for (command, payload) in appends.map_err(|error| ProposeError::Unknown(error.to_string()))? {
-            if let Applied::Refused { message, .. } = self.propose(command, payload).await? {
-                return Err(ProposeError::Unknown(message));
-            }
+        let skip = skip_past(name, (&view.head, view.epoch), last, now);
+        let Some((command, payload)) = skip.map_err(|error| ProposeError::Unknown(error.to_string()))? else {
+            return Ok(());
+        };
+        match self.propose(command, payload).await? {
+            Applied::Refused { message, .. } => Err(ProposeError::Unknown(message)),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     /// Waits until this node has applied the log up to `index`; returns false if that takes longer than `limit`.

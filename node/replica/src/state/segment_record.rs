@@ -29,3 +29,18 @@ pub struct SegmentRecord {
     /// Indexes of the log entries that carry its parts, in order.
     pub entries: Vec<u64>,
 }
+
+impl SegmentRecord {
+    /// Whether this may be a skip: a recovered cluster passes over txids that a destination has used. Transactions that
+    /// undo each other look the same.
+    pub fn may_be_skip(&self) -> bool {
+        self.first < self.last && self.checksum_before == self.checksum_after
+    }
+
+    /// Whether `next` can be joined to this segment. A joined segment has one page size, and every txid of its range.
+    pub fn can_join(&self, next: &Self) -> bool {
+        (next.lineage, next.first, next.page_size) == (self.lineage, self.last.next(), self.page_size)
+            && !self.may_be_skip()
+            && !next.may_be_skip()
+    }
+}

@@ -145,10 +145,7 @@ impl Window {
         if let Some(last) = self.segments.last() {
             let fits = self.bytes.saturating_add(record.bytes) <= limits.bytes
                 && self.segments.len() < limits.segments
-                // One segment has one page size, and overlapping ones cannot be joined.
-                && record.page_size == last.page_size
-                && record.lineage == last.lineage
-                && record.first == last.last.next();
+                && last.can_join(&record);
             if !fits {
                 self.full = true;
             }

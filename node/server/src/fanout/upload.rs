@@ -61,7 +61,7 @@ pub(super) enum UploadError {
     /// The same, but the cluster cannot continue after them.
     #[error(
         "{destination} has {newest} of {database}, which this cluster does not know, and the cluster cannot continue \
-        after it: {cause}. Give the destination another prefix"
+        after it: {cause}"
     )]
     Taken { destination: String, database: DatabaseName, newest: String, cause: ProposeError },
     /// The machine is stopping.

@@ -59,7 +59,7 @@ impl Uploaded {
         if checksum == Some(self.newest) {
             false
         } else if let Some(restored) = file.last_state.as_ref().filter(|_| file.is_restored) {
-            // Empty transactions change nothing.
+            // A skip changes nothing.
             Txid(restored.txid) < self.last && Checksum(restored.checksum) != self.newest
         } else if let Some(moved) = file.moved.filter(|moved| moved.is_duplicate && moved.stopped_at > 0) {
             Txid(moved.stopped_at) < self.last
@@ -140,7 +140,7 @@ mod tests {
             uploaded(&[5, 9], Some(900)).is_ahead_of(&file)
         };
         assert!(is_ahead(8, 8) && !is_ahead(9, 9));
-        assert!(!is_ahead(8, 9), "only an empty transaction follows");
+        assert!(!is_ahead(8, 9), "only a skip follows");
         assert!(!is_ahead(10, 10), "it was restored from a node");
     }
 

@@ -10,7 +10,7 @@ use seawall_host::time::UnixMillis;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::object_name::ObjectMismatch;
 use seawall_proto::position::{Lineage, PageNumber, PageSize, Position, Txid};
-use seawall_proto::segment::{SegmentError, SegmentEvent, Transaction};
+use seawall_proto::segment::{SegmentError, SegmentEvent, SegmentKind, Transaction};
 use seawall_proto::state::{PageVector, ProofError, StateProof};
 
 use super::checkpoint::Checkpoint;
@@ -28,6 +28,12 @@ pub(super) enum ApplyError {
     /// was reached, the object before it may be the wrong one.
     #[error("{object} from {origin} is damaged: {cause}")]
     Damaged { origin: String, object: String, cause: String, continues: Option<Checksum> },
+    /// The wanted txid is one of those that the object skips. Another source may have a state with that txid.
+    #[error(
+        "{origin} has no state with txid {wanted}: when the cluster was recovered, it skipped from txid {before} to \
+         {after}. A destination that was ahead of the cluster may have that state"
+    )]
+    Skipped { origin: String, wanted: Txid, before: Txid, after: Txid },
     /// The object could not be read.
     #[error(transparent)]
     Source(#[from] SourceError),
@@ -200,6 +206,14 @@ impl<F: PageFile> Applier<F> {
         while let Some(batch) = reading.next(number).await {
             read(batch.read);
             for event in batch.events {
+                if let SegmentEvent::Header(header) = &event
+                    && header.kind == SegmentKind::Squashed
+                    && until < header.last
+                    && object.name.check_header(header).is_ok()
+                {
+                    let (origin, before) = (object.origin.to_string(), header.position_before().txid);
+                    return Err(ApplyError::Skipped { origin, wanted: until, before, after: header.last });
+                }
                 self.take(object, event).await.map_err(damaged)?;
                 if self.position().txid == until {
                     return Ok(());

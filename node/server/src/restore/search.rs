@@ -223,7 +223,7 @@ impl<'a> Search<'a> {
                 self.progress.warn("what was restored so far does not lead to the newest state: starting over");
                 None
             }
-            error @ ApplyError::Damaged { .. } => {
+            error @ (ApplyError::Damaged { .. } | ApplyError::Skipped { .. }) => {
                 self.exclude(index, error.to_string());
                 None
             }

@@ -4,7 +4,7 @@ use futures::StreamExt;
 use seawall_host::time::UnixMillis;
 use seawall_proto::object_name::Level;
 use seawall_proto::position::{Lineage, Txid};
-use seawall_proto::segment::{SegmentDecoder, SegmentEvent, SegmentFooter, SegmentHeader, SegmentKind, SegmentSummary};
+use seawall_proto::segment::{SegmentDecoder, SegmentEvent, SegmentFooter, SegmentHeader, SegmentSummary};
 
 use super::chains::Chains;
 use super::plan::Reach;
@@ -131,11 +131,8 @@ pub(crate) async fn summary(
         .first_chunk()
         .ok_or_else(|| NoSummary::Damaged(format!("{} bytes are too few for a segment", end.len())))?;
     let summary = SegmentFooter::parse(end).map_err(|error| NoSummary::Damaged(error.to_string()))?.summary;
-    let SegmentHeader { kind, lineage, first, last, .. } = summary.header;
-    let name = &object.name;
-    let held = (lineage, first, last, summary.checksum_after, kind == SegmentKind::Squashed, summary.bytes);
-    let named = (name.lineage, name.first, name.last, name.checksum_after, name.level != Level::Log, object.size);
-    if held != named {
+    if object.name.check(&summary).is_err() || summary.bytes != object.size {
+        let SegmentHeader { lineage, first, last, .. } = summary.header;
         return Err(NoSummary::Damaged(format!(
             "its end is that of @{lineage} {first}-{last}, {} bytes",
             summary.bytes

@@ -52,7 +52,7 @@ fn tiling(name: &ObjectName, records: &[SegmentRecord]) -> Option<Vec<SegmentRec
     (run.first()?.first == name.first).then(|| run[..=end].to_vec())
 }
 
-/// Adjacent records with one page size, beginning with the one that contains `txid`. They have at most `bytes`, or
+/// Records that can be joined, beginning with the one that contains `txid`. They have at most `bytes`, or
 /// there is just one.
 fn run_from(txid: Txid, lineage: Lineage, records: &[SegmentRecord], bytes: u64) -> &[SegmentRecord] {
     let holds = |record: &SegmentRecord| record.lineage == lineage && record.first <= txid && txid <= record.last;
@@ -60,10 +60,8 @@ fn run_from(txid: Txid, lineage: Lineage, records: &[SegmentRecord], bytes: u64)
     let mut total = records[start].bytes;
     let mut end = start + 1;
     while let Some(next) = records.get(end) {
-        let last = &records[end - 1];
         total = total.saturating_add(next.bytes);
-        let joins = next.lineage == lineage && next.first == last.last.next() && next.page_size == last.page_size;
-        if !joins || total > bytes {
+        if !records[end - 1].can_join(next) || total > bytes {
             break;
         }
         end += 1;

@@ -164,7 +164,7 @@ mod tests {
 
     use super::*;
 
-    /// The newest state is txid 9, after an empty transaction.
+    /// The newest state is txid 9, after a skip.
     fn may_follow(view: &DatabaseView, claim: &v1::ClaimRequest, is_shipping: bool) -> bool {
         is_acceptable(view, Txid(8), claim, is_shipping)
     }

@@ -6,7 +6,7 @@ use seawall_replica::state::SegmentRecord;
 /// How many segments without a change are skipped at most.
 const MAX_SKIPPED: usize = 1000;
 
-/// The last transaction up to `head` that changed a database, as far as is known: a recovery adds empty ones after it.
+/// The last transaction up to `head` that changed a database, as far as is known: a recovery skips txids after it.
 /// `record_after` returns the first record that ends after a txid.
 pub(super) fn last_change(head: Txid, record_after: impl Fn(Txid) -> Option<SegmentRecord>) -> Txid {
     let mut txid = head;
@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_transactions_are_no_change() {
+    fn skips_are_no_change() {
         assert_eq!(last_change(&[(9, 9, true)]), 9);
         assert_eq!(last_change(&[(1, 3, true), (4, 7, false), (8, 9, false)]), 3);
         assert_eq!(last_change(&[]), 9, "everything is forgotten");

@@ -18,17 +18,13 @@ const PIECE_BYTES: usize = 512 << 10;
 /// An object, in pieces of any size.
 pub(super) type PieceStream = BoxStream<'static, Result<Bytes, Status>>;
 
-/// Cuts records into runs that are adjacent, of one page size, and not too large to be joined in memory.
+/// Cuts records into runs that can be joined, and are not too large for memory.
 pub(super) fn group(records: &[SegmentRecord]) -> Vec<&[SegmentRecord]> {
     let mut groups = Vec::new();
     let mut start = 0;
     let mut bytes = 0_u64;
     for (index, record) in records.iter().enumerate() {
-        let continues = index > start && {
-            let before = &records[index - 1];
-            before.last.next() == record.first && before.page_size == record.page_size
-        };
-        if index > start && (!continues || bytes.saturating_add(record.bytes) > GROUP_BYTES) {
+        if index > start && (!records[index - 1].can_join(record) || bytes.saturating_add(record.bytes) > GROUP_BYTES) {
             groups.push(&records[start..index]);
             start = index;
             bytes = 0;
@@ -114,10 +110,12 @@ mod tests {
             record(11, 12, GROUP_BYTES, 512),
             record(13, 13, GROUP_BYTES + 1, 512),
             record(14, 14, 1, 512),
+            SegmentRecord { checksum_before: Checksum(90), ..record(15, 90, 1, 512) },
+            record(91, 91, 1, 512),
         ];
         let ranges: Vec<(u64, u64)> =
             group(&records).into_iter().map(described).map(|object| (object.first, object.last)).collect();
-        assert_eq!(ranges, [(1, 4), (5, 9), (11, 12), (13, 13), (14, 14)]);
+        assert_eq!(ranges, [(1, 4), (5, 9), (11, 12), (13, 13), (14, 14), (15, 90), (91, 91)]);
         assert!(group(&[]).is_empty());
     }
 

@@ -23,12 +23,6 @@ const RECORDS: usize = 5_000;
 /// Another destination that has not listed its objects after this long is not used as a source.
 const LIST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Whether these are the empty transactions that take a recovered cluster past what a destination already has. The
-/// destination does not need them, and they would not continue its state.
-fn is_empty_transaction(record: &SegmentRecord) -> bool {
-    record.first < record.last && record.checksum_before == record.checksum_after
-}
-
 impl Visit<'_> {
     /// Stores the origin of the cluster's lineage again if it is lost: without it, a restore takes the lineage for a
     /// fork. Returns `listing`, or a new one that has it. The number of its fence is not known any more.
@@ -98,8 +92,9 @@ impl Visit<'_> {
         let mut next = hole.first;
         while next <= hole.last {
             let known = self.context.replica.segments(self.database, lineage, Txid(next.0.saturating_sub(1)), 1);
-            if let Some(filler) = known.first().filter(|record| record.first <= next && is_empty_transaction(record)) {
-                next = filler.last.next();
+            // The destination may have used the skipped txids. Then the skip would not continue its state.
+            if let Some(skip) = known.first().filter(|record| record.first <= next && record.may_be_skip()) {
+                next = skip.last.next();
                 continue;
             }
             let records = self.held_records(lineage, next);
