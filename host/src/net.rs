@@ -10,6 +10,7 @@
 mod connection;
 mod credentials;
 mod limits;
+mod protocol;
 
 use std::fmt;
 use std::io;
@@ -164,6 +165,7 @@ impl Service<http::Request<Body>> for Channel {
         if let Some(authorization) = self.credentials.as_ref().and_then(|credentials| credentials.authorization()) {
             request.headers_mut().insert(AUTHORIZATION, authorization);
         }
+        protocol::announce(request.headers_mut());
         let response = self.service.call(request);
         Box::pin(response)
     }
@@ -214,7 +216,7 @@ pub trait Network: Send + Sync {
 /// If it cannot listen there, with the address and what to do in the text.
 pub async fn serve(address: Address, routes: Routes, options: ServeOptions) -> io::Result<Server> {
     let shown = address.to_string();
-    let serving = world::current().network().serve(address, routes, options);
+    let serving = world::current().network().serve(address, protocol::refuse_newer(routes), options);
     serving.await.map_err(|error| {
         let cause = match error.kind() {
             io::ErrorKind::AddrInUse => "another program listens there: stop it, or choose another address".to_owned(),

@@ -179,15 +179,29 @@ pub(super) struct NodeView {
     pub(super) reachable: bool,
     pub(super) disk_free_bytes: u64,
     pub(super) disk_reserve_bytes: u64,
+    /// The version of its program; `None` if it does not answer.
+    pub(super) version: Option<String>,
     /// What it has on its disk; `None` without --details, or if it does not answer the leader.
     pub(super) holdings: Option<HoldingsView>,
 }
 
 impl From<NodeStatus> for NodeView {
     fn from(node: NodeStatus) -> Self {
-        let NodeStatus { id, address, role, term, applied, reachable, disk_free, disk_reserve, .. } = node;
+        let NodeStatus { id, address, role, term, applied, reachable, disk_free, disk_reserve, version, .. } = node;
+        let version = Some(version).filter(|version| !version.is_empty());
         let (disk_free_bytes, disk_reserve_bytes) = (disk_free, disk_reserve);
-        Self { id, address, role, term, applied, reachable, disk_free_bytes, disk_reserve_bytes, holdings: None }
+        Self {
+            id,
+            address,
+            role,
+            term,
+            applied,
+            reachable,
+            disk_free_bytes,
+            disk_reserve_bytes,
+            version,
+            holdings: None,
+        }
     }
 }
 

@@ -188,14 +188,15 @@ fn show(status: &StatusView) -> Vec<String> {
 /// The rows of the nodes.
 fn node_rows(status: &StatusView) -> Vec<Vec<String>> {
     let has_details = !status.outlook.is_empty();
-    let mut heading = row(&[&"NODE", &"ADDRESS", &"ROLE", &"TERM", &"APPLIED", &"DISK FREE"]);
+    let mut heading = row(&[&"NODE", &"ADDRESS", &"ROLE", &"TERM", &"APPLIED", &"DISK FREE", &"VERSION"]);
     if has_details {
         heading.extend(HoldingsView::HEADINGS.map(str::to_owned));
     }
     let rows = status.nodes.iter().map(|node| {
         let free =
             if node.reachable { indicatif::BinaryBytes(node.disk_free_bytes).to_string() } else { "-".to_owned() };
-        let mut cells = row(&[&node.id, &node.address, &node.role, &node.term, &node.applied, &free]);
+        let version = node.version.as_deref().unwrap_or("-");
+        let mut cells = row(&[&node.id, &node.address, &node.role, &node.term, &node.applied, &free, &version]);
         if has_details {
             cells.extend(HoldingsView::cells(node.holdings.as_ref()));
         }
@@ -248,6 +249,7 @@ mod tests {
             disk_free: 1 << 30,
             disk_reserve: 1 << 20,
             silent_ms: 0,
+            version: "0.1.0".to_owned(),
         };
         let destination = DestinationStatus {
             name: "local".to_owned(),
@@ -332,7 +334,8 @@ mod tests {
             "cluster": "prod", "leader": 1,
             "nodes": [{
                 "id": 1, "address": "127.0.0.1:7400", "role": "leader", "term": 3, "applied": 17, "reachable": true,
-                "disk_free_bytes": 1_073_741_824, "disk_reserve_bytes": 1_048_576, "holdings": null,
+                "disk_free_bytes": 1_073_741_824, "disk_reserve_bytes": 1_048_576, "version": "0.1.0",
+                "holdings": null,
             }],
             "outlook": [], "warnings": [],
             "databases": [database],
@@ -364,8 +367,8 @@ mod tests {
         for part in [
             "\nWARNING: node 2 is not listed\n",
             "  DATABASES  LACKS\n",
-            "  1.00 GiB   1 of 2     b: it has no image; a: txid 3 to 4\n",
-            "  -          -          unknown\n\nnone may fail",
+            "  1.00 GiB   0.1.0    1 of 2     b: it has no image; a: txid 3 to 4\n",
+            "  -          -        -          unknown\n\nnone may fail",
         ] {
             assert!(text.contains(part), "{part}\n---\n{text}");
         }

@@ -20,7 +20,8 @@ pub(super) const STYLE: &str = include_str!("style.css");
 /// Adds buttons that copy commands.
 pub(super) const SCRIPT: &str = include_str!("copy.js");
 
-const NODES: [Column<'static>; 5] = [("Node", ""), ("Address", ""), ("Role", ""), ("Log", ""), ("Disk", "")];
+const NODES: [Column<'static>; 6] =
+    [("Node", ""), ("Address", ""), ("Role", ""), ("Log", ""), ("Disk", ""), ("Version", "")];
 
 /// The page with `status`, as the node with the id `own` and the configuration file `config` saw it `now`.
 pub(super) fn document(
@@ -84,6 +85,7 @@ fn nodes(html: &mut Html, status: &GetStatusResponse, own: u64, problems: &[Prob
         row.cell(|html| if node.reachable { html.text(&node.role) } else { html.bad("does not answer") });
         row.cell(|html| html.text(log(node, leader)));
         row.cell(|html| disk(html, node, problems));
+        row.cell(|html| html.text(&node.version));
     });
     html.raw("</section>");
 }

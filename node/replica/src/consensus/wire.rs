@@ -17,8 +17,14 @@ type LeaderId = <TypeConfig as openraft::RaftTypeConfig>::LeaderId;
 
 /// A message that Raft cannot use.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a peer's message is damaged: {0}")]
-pub struct WireError(pub(super) &'static str);
+pub enum WireError {
+    /// It breaks the rules, in this way.
+    #[error("a peer's message is damaged: {0}")]
+    Damaged(&'static str),
+    /// The log entry with this index has a command that this program does not know.
+    #[error("log entry {0} was written by a newer version of Seawall: upgrade this node")]
+    Newer(u64),
+}
 
 pub(super) fn log_id(id: &LogIdOf<TypeConfig>) -> v1::LogId {
     let leader = id.committed_leader_id();
@@ -35,7 +41,7 @@ pub(super) fn vote(vote: &VoteOf<TypeConfig>) -> v1::Vote {
 }
 
 pub(super) fn read_vote(vote: Option<&v1::Vote>) -> Result<VoteOf<TypeConfig>, WireError> {
-    let vote = vote.ok_or(WireError("it carries no vote"))?;
+    let vote = vote.ok_or(WireError::Damaged("it carries no vote"))?;
     Ok(VoteOf::<TypeConfig>::from_leader_id(LeaderId::new(vote.term, vote.node_id), vote.committed))
 }
 
@@ -65,7 +71,7 @@ pub(super) fn read_membership(entry: &v1::MembershipEntry) -> Result<RaftMembers
     if configs.is_empty() && nodes.is_empty() {
         return Ok(RaftMembership::default());
     }
-    Membership::new(configs, nodes).map_err(|_| WireError("its membership is invalid"))
+    Membership::new(configs, nodes).map_err(|_| WireError::Damaged("its membership is invalid"))
 }
 
 pub(super) fn snapshot_meta(meta: &SnapshotMetaOf<TypeConfig>) -> v1::SnapshotMeta {
@@ -77,7 +83,7 @@ pub(super) fn snapshot_meta(meta: &SnapshotMetaOf<TypeConfig>) -> v1::SnapshotMe
 }
 
 pub(super) fn read_snapshot_meta(meta: &v1::SnapshotMeta) -> Result<SnapshotMetaOf<TypeConfig>, WireError> {
-    let membership = meta.membership.as_ref().ok_or(WireError("its snapshot has no membership"))?;
+    let membership = meta.membership.as_ref().ok_or(WireError::Damaged("its snapshot has no membership"))?;
     let last_membership: StoredMembershipOf<TypeConfig> =
         StoredMembership::new(meta.membership_log_id.as_ref().map(read_log_id), read_membership(membership)?);
     Ok(SnapshotMeta { last_log_id: meta.last_log_id.as_ref().map(read_log_id), last_membership })
@@ -91,7 +97,7 @@ pub(super) fn entry(entry: EntryOf<TypeConfig>) -> Result<v1::PeerEntry, WireErr
             let payload = match request.payload {
                 Payload::Empty => Bytes::new(),
                 Payload::Bytes(bytes) => bytes,
-                Payload::Elsewhere { .. } => return Err(WireError("the payload was left in the log file")),
+                Payload::Elsewhere { .. } => return Err(WireError::Damaged("the payload was left in the log file")),
             };
             (Some(v1::peer_entry::Entry::Command(request.command)), payload)
         }
@@ -103,9 +109,13 @@ pub(super) fn entry(entry: EntryOf<TypeConfig>) -> Result<v1::PeerEntry, WireErr
 }
 
 pub(super) fn read_entry(entry: v1::PeerEntry) -> Result<EntryOf<TypeConfig>, WireError> {
-    let id = read_log_id(entry.log_id.as_ref().ok_or(WireError("an entry has no log id"))?);
+    let id = read_log_id(entry.log_id.as_ref().ok_or(WireError::Damaged("an entry has no log id"))?);
     Ok(match entry.entry {
         None => EntryOf::<TypeConfig>::new(id, EntryPayload::Blank),
+        // Storing it would drop what it says, and skipping it would make this node's state differ from the others'.
+        Some(v1::peer_entry::Entry::Command(v1::Command { command: None })) => {
+            return Err(WireError::Newer(id.index()));
+        }
         Some(v1::peer_entry::Entry::Command(command)) => {
             let payload = if entry.payload.is_empty() { Payload::Empty } else { Payload::Bytes(entry.payload) };
             EntryOf::<TypeConfig>::new(id, EntryPayload::Normal(Request { command, payload }))
@@ -138,7 +148,7 @@ pub(super) fn read_append_request(
     let mut next = prev_log_id.as_ref().map_or(0, |id| id.index().saturating_add(1));
     for entry in &entries {
         if entry.index() != next {
-            return Err(WireError("its entries are not consecutive"));
+            return Err(WireError::Damaged("its entries are not consecutive"));
         }
         next = next.saturating_add(1);
     }
@@ -164,9 +174,30 @@ pub(super) fn read_append_response(
     response: v1::PeerAppendResponse,
 ) -> Result<StreamAppendResult<TypeConfig>, WireError> {
     use v1::peer_append_response::Outcome;
-    Ok(match response.outcome.ok_or(WireError("an answer is empty"))? {
+    Ok(match response.outcome.ok_or(WireError::Damaged("an answer is empty"))? {
         Outcome::Matched(matched) => Ok(matched.log_id.as_ref().map(read_log_id)),
         Outcome::Conflict(id) => Err(StreamAppendError::Conflict(read_log_id(&id))),
         Outcome::HigherVote(higher) => Err(StreamAppendError::HigherVote(read_vote(Some(&higher))?)),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+    use prost::encoding::bytes;
+
+    use super::*;
+
+    #[test]
+    fn an_entry_with_a_command_of_a_newer_version_is_refused() {
+        let mut encoded = Vec::new();
+        bytes::encode(1000, &b"whatever it means".to_vec(), &mut encoded);
+        let command = v1::Command::decode(&encoded[..]).unwrap();
+        let entry = v1::PeerEntry {
+            log_id: Some(v1::LogId { term: 1, node_id: 1, index: 7 }),
+            entry: Some(v1::peer_entry::Entry::Command(command)),
+            payload: Bytes::new(),
+        };
+        assert_eq!(read_entry(entry).err(), Some(WireError::Newer(7)));
+    }
 }

@@ -147,7 +147,7 @@ impl ClusterState {
                 self.note_alerts(note.alerts.clone());
                 Applied::Done.into()
             }
-            None => refuse("a command of an unknown kind: this node is older than the one that proposed it".to_owned()),
+            None => refuse("the command is empty".to_owned()),
         }
     }
 

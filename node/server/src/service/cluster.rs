@@ -192,6 +192,7 @@ impl ClusterService {
             disk_free: space.free,
             disk_reserve: space.reserve,
             silent_ms: 0,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
         };
         let refused = self.admission.refuses().filter(|_| cluster.role == Role::Leader);
         let refused = refused.map(|refused| format!("appends are refused: {refused}"));

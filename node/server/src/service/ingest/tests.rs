@@ -204,6 +204,18 @@ async fn an_agent_claims_appends_and_is_fenced_by_the_next() {
 }
 
 #[tokio::test]
+async fn a_call_that_needs_a_newer_protocol_is_refused_and_changes_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let (node, mut client) = start(directory.path()).await;
+    let mut request = tonic::Request::new(v1::ClaimRequest { database: "app".to_owned(), ..Default::default() });
+    request.metadata_mut().insert("seawall-protocol", 2.into());
+    let refusal = client.claim(request).await.unwrap_err();
+    assert!(refusal.message().ends_with("this program has version 1: upgrade it"), "{refusal}");
+    assert_eq!(node.replica().database_count(), 0);
+    node.shutdown(TIMEOUT).await;
+}
+
+#[tokio::test]
 async fn a_segment_that_lies_about_its_pages_is_never_accepted() {
     let directory = tempfile::tempdir().unwrap();
     let (node, mut client) = start(directory.path()).await;
