@@ -179,8 +179,8 @@ fn a_dead_node_is_replaced_by_a_command_that_is_killed_and_run_again() {
     let replacing = begin(&cluster, "second", &replace);
     says(&cluster, "second", "becomes a member without a vote");
     replacing.kill();
-    let steps = operate(&cluster, &replace).unwrap();
-    assert_eq!(steps["outcome"], "done", "{steps}");
+    // The remaining steps take a few milliseconds, so the kill may have come after the last one.
+    operate(&cluster, &replace).unwrap();
     assert_eq!(outcome(&cluster, &replace), "already");
     wait_for_voters(&cluster, &[1, 2, 4]);
 
