@@ -1,7 +1,7 @@
 //! Faults of certificates and tokens, and attempts without the necessary rights.
 
 use std::ffi::OsString;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use rand::RngExt;
@@ -17,6 +17,9 @@ use crate::tool::{Source, ToolError};
 
 /// How long an unauthorised action is repeated.
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long an agent may take to log a refusal.
+const FIRST_MESSAGE: Duration = Duration::from_secs(15);
 
 /// Long enough for a promise if nothing prevents it.
 const SHORT: Duration = Duration::from_secs(1);
@@ -104,12 +107,21 @@ impl<'a> Player<'a> {
                 attempts.restore(name)?;
                 attempts.remove_node();
                 Box::new(move || {
+                    wait_for_first_message(&intruder);
                     intruder.service.kill(fault);
                     attempts.shipped(&intruder)
                 })
             }
             _ => bail!("this fault does not apply to agents"),
         })
+    }
+}
+
+/// Waits until an agent has logged how its claim went. It tries for some seconds before it logs a refusal.
+fn wait_for_first_message(agent: &Agent) {
+    let began = Instant::now();
+    while began.elapsed() < FIRST_MESSAGE && std::fs::metadata(agent.log()).is_ok_and(|log| log.len() == 0) {
+        std::thread::sleep(Duration::from_millis(100));
     }
 }
 
