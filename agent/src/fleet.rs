@@ -34,6 +34,8 @@ pub(crate) struct Common {
     pub(crate) sizes: AgentSizes,
     /// See [`DriverConfig::trusts_restores`].
     pub(crate) trusts_restores: bool,
+    /// See [`DriverConfig::is_forced`].
+    pub(crate) is_forced: bool,
     /// See [`DriverConfig::known_defects`].
     pub(crate) known_defects: Arc<Mutex<BTreeSet<String>>>,
     /// See [`DriverConfig::sync_turn`].
@@ -154,7 +156,7 @@ impl Fleet {
     fn add(&mut self, config: DatabaseConfig, root: Option<Arc<Path>>) {
         let DatabaseConfig { path, name, take_over, new_lineage } = config;
         let shared = Arc::new(Shared::default());
-        let Common { agent_id, cluster, sizes, trusts_restores, known_defects, sync_turn } = &self.common;
+        let Common { agent_id, cluster, sizes, trusts_restores, is_forced, known_defects, sync_turn } = &self.common;
         let label = label_of(&path);
         self.databases.insert(DatabaseHandle {
             name: name.clone(),
@@ -170,6 +172,7 @@ impl Fleet {
             take_over,
             new_lineage,
             trusts_restores: *trusts_restores,
+            is_forced: *is_forced,
             agent_id: *agent_id,
             label,
             sizes: sizes.clone(),

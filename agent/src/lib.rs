@@ -96,6 +96,9 @@ pub struct AgentConfig {
     /// This process has compared restored files with the destinations, and starts an application on them. A new cluster
     /// then follows them even if the previous writer's last commits turn up later.
     pub trusts_restores: bool,
+    /// An operator gave `--take-over`: the cluster may also take the databases over from another cluster at the
+    /// destinations.
+    pub is_forced: bool,
 }
 
 /// Why an agent did not start.
@@ -181,6 +184,7 @@ impl Agent {
                 cluster,
                 sizes: config.sizes,
                 trusts_restores: config.trusts_restores,
+                is_forced: config.is_forced,
                 known_defects: Arc::default(),
                 sync_turn: Arc::new(Semaphore::new(1)),
             },

@@ -12,6 +12,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
+use crate::time::UnixMillis;
 use crate::world;
 
 /// How to open a file.
@@ -36,6 +37,8 @@ pub struct DirectoryEntry {
     pub len: u64,
     /// Whether it is a directory.
     pub is_directory: bool,
+    /// When it last changed, if the file system says so.
+    pub modified: Option<UnixMillis>,
 }
 
 /// Space on the file system that holds a path, in bytes.

@@ -63,6 +63,12 @@ impl Sub for Instant {
 pub struct UnixMillis(pub i64);
 
 impl UnixMillis {
+    /// The same time; `None` before 1970.
+    pub fn of(time: std::time::SystemTime) -> Option<Self> {
+        let since = time.duration_since(std::time::UNIX_EPOCH).ok()?;
+        Some(Self(i64::try_from(since.as_millis()).ok()?))
+    }
+
     /// The current wall-clock time. The clock may jump: never measure durations with it.
     pub fn now() -> Self {
         world::current().wall_clock()

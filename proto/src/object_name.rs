@@ -179,18 +179,18 @@ pub fn log_prefix(lineage: Lineage, first: Txid) -> String {
     format!("@{lineage}/{}/{:016x}-", Level::Log, first.0)
 }
 
-/// The prefix of fences, below their database.
-pub const FENCES: &str = "@fence/";
+/// The prefix of the records of generations, below their database.
+pub const GENERATIONS: &str = "@generations/";
 
-/// The name of a [`crate::v1::Fence`], below its database.
-pub fn fence_name(number: u64) -> String {
-    format!("{FENCES}{number:016x}")
+/// The name of the record with this number, below its database.
+pub fn record_name(number: u64) -> String {
+    format!("{GENERATIONS}{number:016x}")
 }
 
-/// The number of a fence, by its name.
-pub fn number_of_fence(name: &str) -> Option<u64> {
-    let number = u64::from_str_radix(name.strip_prefix(FENCES)?, 16).ok()?;
-    (fence_name(number) == name).then_some(number)
+/// The number of a record, by its name.
+pub fn number_of_record(name: &str) -> Option<u64> {
+    let number = u64::from_str_radix(name.strip_prefix(GENERATIONS)?, 16).ok()?;
+    (record_name(number) == name).then_some(number)
 }
 
 /// How the names of recovery marks begin. They are at the root of a destination.
@@ -277,13 +277,12 @@ mod tests {
     }
 
     #[test]
-    fn fences_are_numbered_and_sort_by_number() {
-        assert_eq!(number_of_fence(&fence_name(0x1f)), Some(0x1f));
-        assert!(fence_name(0xff) < fence_name(0x100));
-        for odd in
-            ["@fence/1", "@fence/+00000000000000f", "@fence/000000000000001F", "@1/origin", "fence/000000000000001f"]
-        {
-            assert_eq!(number_of_fence(odd), None, "{odd}");
+    fn records_are_numbered_and_sort_by_number() {
+        assert_eq!(record_name(0x1f), "@generations/000000000000001f");
+        assert_eq!(number_of_record(&record_name(0x1f)), Some(0x1f));
+        assert!(record_name(0xff) < record_name(0x100));
+        for odd in ["@generations/1", "@generations/+00000000000000f", "@generations/000000000000001F", "@1/origin"] {
+            assert_eq!(number_of_record(odd), None, "{odd}");
         }
     }
 

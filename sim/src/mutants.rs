@@ -391,9 +391,19 @@ pub const MUTANTS: &[Mutant] = &[
         "A stale leader does no harm: only what lies below a decreed floor is deleted",
     ),
     mutant(
-        "fence-ignored",
+        "takeover-ignored",
         "A machine gives receipts of destinations although another one has taken its database over there.",
         "No acknowledged write is lost: the other one never read it",
+    ),
+    mutant(
+        "own-record-unchecked",
+        "An upload counts if the next record is absent, even if the machine's own is gone too.",
+        "No acknowledged write is lost: the other one never read it",
+    ),
+    mutant(
+        "base-of-a-lineage-expires",
+        "An earlier lineage is deleted although a later one builds on it.",
+        "What a destination has promised can be restored from there",
     ),
     mutant("destinations-take-turns", "All destinations upload one after the other.", "Destinations are independent"),
     mutant(

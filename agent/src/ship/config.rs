@@ -20,6 +20,8 @@ pub(crate) struct DriverConfig {
     pub(crate) new_lineage: bool,
     /// See [`AgentConfig::trusts_restores`](crate::AgentConfig::trusts_restores).
     pub(crate) trusts_restores: bool,
+    /// See [`AgentConfig::is_forced`](crate::AgentConfig::is_forced).
+    pub(crate) is_forced: bool,
     pub(crate) agent_id: u64,
     pub(crate) label: String,
     pub(crate) sizes: AgentSizes,

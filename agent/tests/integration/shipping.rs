@@ -33,6 +33,7 @@ fn config(fake: &Fake, path: &Path, take_over: bool) -> AgentConfig {
         credentials: None,
         placement: Placement::Apart,
         trusts_restores: false,
+        is_forced: false,
     }
 }
 

@@ -117,6 +117,7 @@ async fn in_haste() {
         credentials: None,
         placement: Placement::Apart,
         trusts_restores: false,
+        is_forced: false,
     });
     let agent = agent.await.unwrap();
     let database = agent.databases().all().remove(0);

@@ -68,7 +68,7 @@ const MUTANTS: [Mutant; 19] = [
         scenario: "a-cluster-is-begun-anew-with-clocks-behind",
         violates: &[Property::NothingLost, Property::NeverWrong],
     },
-    Mutant { name: "fence-ignored", scenario: "deploys-overlap", violates: &[Property::NothingLost] },
+    Mutant { name: "takeover-ignored", scenario: "deploys-overlap", violates: &[Property::NothingLost] },
     Mutant { name: "identity-not-checked", scenario: "nodes-are-replaced", violates: &[Property::Membership] },
     Mutant { name: "removed-node-still-heard", scenario: "nodes-come-and-go", violates: &[Property::Membership] },
     Mutant { name: "fenced-file-is-fine", scenario: "mistakes-are-not-green", violates: &[Property::GreenMeansSafe] },

@@ -96,7 +96,7 @@ impl Mistake<'_> {
         })
     }
 
-    /// A single machine with an empty disk sets a fence, while the one before goes on. Answers the new one.
+    /// A single machine with an empty disk takes over, while the one before goes on. Answers the new one.
     fn fence(&self) -> anyhow::Result<Machine> {
         let stage = self.stage;
         let old = Machine::prepare(stage, "fenced".to_owned(), stage.machine_host(3)?, &["all"])?;
@@ -107,7 +107,7 @@ impl Mistake<'_> {
             self.start_well(&old, views)?;
             new.service.start()?;
             new.wait_for_application(stage);
-            self.outlive(&old, "another machine has set a fence");
+            self.outlive(&old, "another machine has taken over");
             self.stop_unprotected(&old);
             Ok(())
         })?;

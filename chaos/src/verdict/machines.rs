@@ -1,6 +1,6 @@
 //! Promise 1 where machines with `seawall run` come and go: whatever any of them was promised is in what the last one
 //! left, in one line. Of two that write at the same time only one is promised anything
-//! (`docs/adr/0028-taking-over-a-database-sets-a-fence.md`).
+//! (`docs/adr/0028-generations-write-down-their-order.md`).
 
 use std::collections::BTreeMap;
 

@@ -194,6 +194,9 @@ impl Check<'_> {
                 if there(newest) != asked && self.facts.limits.history_kept_ms.is_some_and(|kept| age > kept) {
                     return None;
                 }
+                if there(newest) != asked && self.may_be_spanned(before, given) {
+                    return None;
+                }
                 (given, show(asked))
             }
             // A single origin may lack some of the older states.
@@ -205,6 +208,14 @@ impl Check<'_> {
             self.name, restore.source
         );
         Some(self.lost(restore.at.ms, what, vec![given.at.line, restore.at.line]))
+    }
+
+    /// Whether the state was promised after a recovery, and before any destination had caught up. A destination that was
+    /// ahead of the recovered cluster gets such commits as one object (`docs/no-majority.md`).
+    fn may_be_spanned(&self, before: &[Given], given: &Given) -> bool {
+        let Some(loss) = self.facts.losses_ms.iter().rfind(|loss| **loss < given.at.ms) else { return false };
+        let is_receipt = |other: &Given| other.asked.at.ms > *loss && !other.promise.destinations.is_empty();
+        !before.iter().any(|other| is_receipt(other) && there(other) <= there(given))
     }
 
     fn lost(&self, at_ms: u64, what: String, evidence: Vec<u64>) -> Violation {

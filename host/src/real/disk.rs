@@ -112,6 +112,7 @@ impl Disk for RealDisk {
                     name: entry.file_name().to_string_lossy().into_owned(),
                     len,
                     is_directory,
+                    modified: metadata.modified().ok().and_then(crate::time::UnixMillis::of),
                 });
             }
             entries.sort();

@@ -256,7 +256,7 @@ impl FileDestination {
                         pending.push(name);
                     }
                 } else if name.starts_with(prefix) && !is_temporary(&entry.name) && name != MARK {
-                    see(ListedObject { name, size: entry.len });
+                    see(ListedObject { name, size: entry.len, modified: entry.modified });
                 }
             }
         }

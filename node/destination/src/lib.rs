@@ -35,6 +35,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
+use seawall_host::time::UnixMillis;
 
 pub use config::{
     DestinationConfig, InvalidDestination, open, open_to_read, open_url, process_environment, resolve_file_url,
@@ -67,6 +68,8 @@ pub struct ListedObject {
     pub name: String,
     /// Its length in bytes.
     pub size: u64,
+    /// When it was stored, by the store's clock; `None` if the store does not say.
+    pub modified: Option<UnixMillis>,
 }
 
 /// Why a destination failed.
@@ -155,6 +158,11 @@ pub trait Destination: Send + Sync + 'static {
     fn encryption(&self) -> Option<&EncryptedDestination> {
         None
     }
+    /// The same place with its objects as they are stored, if this one decrypts them or their names.
+    fn as_stored(&self) -> Option<&dyn Destination> {
+        None
+    }
+
     /// Deletes an object. Succeeds if it does not exist.
     async fn delete(&self, name: &str) -> Result<(), DestinationError>;
 }

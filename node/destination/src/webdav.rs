@@ -41,7 +41,8 @@ const ABANDONED: i64 = 24 * 3600 * 1000;
 const MAX_LISTING_BYTES: u64 = 64 << 20;
 /// How deeply directories may be nested.
 const MAX_DEPTH: usize = 64;
-const PROPERTIES: &str = r#"<propfind xmlns="DAV:"><prop><getcontentlength/><resourcetype/></prop></propfind>"#;
+const PROPERTIES: &str =
+    r#"<propfind xmlns="DAV:"><prop><getcontentlength/><getlastmodified/><resourcetype/></prop></propfind>"#;
 
 /// Stores objects as files below a directory of a web server.
 ///
@@ -79,6 +80,7 @@ struct Properties {
 #[derive(Deserialize)]
 struct Property {
     getcontentlength: Option<String>,
+    getlastmodified: Option<String>,
     resourcetype: Option<ResourceType>,
 }
 
@@ -202,7 +204,7 @@ impl WebDav {
     /// Some servers store nothing if they are not told the length of a body in advance.
     async fn check_length(&self, name: &str, upload: &str, sent: u64) -> Result<(), DestinationError> {
         let found = self.entries(UPLOADS).await?.into_iter().find(|(path, _)| path == upload);
-        match found.and_then(|(_, length)| length) {
+        match found.and_then(|(_, file)| Some(file?.size)) {
             Some(length) if length != sent => {
                 let cause = format!("it stored only {length} of {sent} bytes: allow uploads of unknown length");
                 Err(self.refused("create", name, cause))
@@ -237,7 +239,7 @@ impl WebDav {
     }
 
     /// The entries of a directory, by their names below the root: files with their sizes, directories without.
-    async fn entries(&self, directory: &str) -> Result<Vec<(String, Option<u64>)>, DestinationError> {
+    async fn entries(&self, directory: &str) -> Result<Vec<(String, Option<ListedObject>)>, DestinationError> {
         let fill = |request: RequestBuilder| request.header("Depth", "1").body(PROPERTIES);
         let request = (&b"PROPFIND"[..], self.url_of(directory));
         let response = self.ask(("list", directory), request, &[404], None, fill).await?;
@@ -260,7 +262,11 @@ impl WebDav {
             let length =
                 entry.properties.iter().find_map(|found| found.prop.getcontentlength.as_ref()?.trim().parse().ok());
             let is_file = !entry.properties.iter().any(is_directory);
-            Some((name, is_file.then(|| length.unwrap_or(0))))
+            let modified = entry.properties.iter().find_map(|found| {
+                UnixMillis::of(httpdate::parse_http_date(found.prop.getlastmodified.as_ref()?.trim()).ok()?)
+            });
+            let file = is_file.then(|| ListedObject { name: name.clone(), size: length.unwrap_or(0), modified });
+            Some((name, file))
         });
         let found = found.collect();
         if lists_itself {
@@ -330,9 +336,9 @@ impl RemoteStore for WebDav {
                 return Err(self.unavailable("list", prefix, "its directories are nested too deeply"));
             }
             let entries = self.entries(&directory).await?.into_iter();
-            for (name, size) in entries.filter(|(name, _)| name.starts_with(prefix)) {
-                match size {
-                    Some(size) => objects.push(ListedObject { name, size }),
+            for (name, file) in entries.filter(|(name, _)| name.starts_with(prefix)) {
+                match file {
+                    Some(object) => objects.push(object),
                     None if UPLOADS.trim_end_matches('/') == name => {}
                     None => directories.push(format!("{name}/")),
                 }

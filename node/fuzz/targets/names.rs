@@ -7,7 +7,7 @@ use libfuzzer_sys::fuzz_target;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::handover::Handover;
 use seawall_proto::hash_list::HashListName;
-use seawall_proto::object_name::{ObjectName, fence_name, lineage_of_origin, number_of_fence, origin_name};
+use seawall_proto::object_name::{ObjectName, lineage_of_origin, number_of_record, origin_name, record_name};
 
 fuzz_target!(|text: &str| {
     if let Ok(name) = text.parse::<ObjectName>() {
@@ -22,8 +22,8 @@ fuzz_target!(|text: &str| {
     if let Some(lineage) = lineage_of_origin(text) {
         assert_eq!(origin_name(lineage), text);
     }
-    if let Some(number) = number_of_fence(text) {
-        assert_eq!(fence_name(number), text);
+    if let Some(number) = number_of_record(text) {
+        assert_eq!(record_name(number), text);
     }
     if let Ok(name) = text.parse::<DatabaseName>() {
         // It is a path below a folder, on nodes and at destinations.

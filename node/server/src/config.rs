@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use seawall_destination::{DestinationConfig, Secret};
+pub use seawall_history::Takeover;
 use seawall_host::net::Address;
 
 use crate::security::NodeSecurity;
@@ -29,6 +30,8 @@ pub struct NodeConfig {
     pub follows_lists: bool,
     /// Whether it is a witness: it votes and keeps the log, but no databases.
     pub witness: bool,
+    /// Whether another cluster may take its databases over; `None` for [the default](Takeover::default_for).
+    pub takeover: Option<Takeover>,
     /// How much disk space its data may take.
     pub disk: DiskConfig,
     /// Where the cluster uploads to.

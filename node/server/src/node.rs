@@ -25,7 +25,7 @@ use seawall_replica::store::kv::OpenKv;
 use seawall_replica::store::log::{LogOptions, OpenLogError, PinView};
 use tonic::service::Routes;
 
-use crate::config::NodeConfig;
+use crate::config::{NodeConfig, Takeover};
 use crate::fanout::{Destinations, Fanout, FanoutOptions, Successor, place_of};
 use crate::gauges::Gauges;
 use crate::http::{self, Endpoints, MakePages, Metrics, RecentHealth};
@@ -116,14 +116,7 @@ impl NodeSizes {
                 concurrent_folds: 1,
                 ..usual.images
             },
-            fanout: FanoutOptions {
-                memory_bytes: 32 << 20,
-                uploads_at_once: 16,
-                merges_at_once: 1,
-                // Another machine may take over from such a node while it still runs.
-                fences: true,
-                ..usual.fanout
-            },
+            fanout: FanoutOptions { memory_bytes: 32 << 20, uploads_at_once: 16, merges_at_once: 1, ..usual.fanout },
             ..usual
         }
     }
@@ -225,6 +218,7 @@ impl Node {
             None => disk::space(&config.data_dir).await?.total,
         };
         let mut sizes = sizes.within(budget);
+        sizes.fanout.takeover = config.takeover.unwrap_or(Takeover::default_for(config.members.len()));
         if is_single_machine {
             sizes.fanout.place = place_of(&config.data_dir).await;
         }
@@ -262,7 +256,6 @@ impl Node {
             fold_task = Some(FoldTask::start(replica.clone(), images.clone()));
         }
         let admission = Admission::start(Arc::new(replica.clone()), IN_FLIGHT);
-        let uses_fences = sizes.fanout.fences;
         let fanout = Fanout::start(sizes.fanout, destinations, Arc::new(replica.clone()), Arc::new(images.clone()));
         if let Some(fold_task) = &mut fold_task {
             fold_task.wait_pinned().await;
@@ -277,7 +270,6 @@ impl Node {
             images.clone(),
             Arc::new(move |database, destination| uploads.request_snapshot(database, destination)),
             config.data_dir.join("verify"),
-            uses_fences,
         )
         .await;
         let streams = Arc::new(Streams::default());
@@ -460,7 +452,9 @@ impl Node {
             drop(released);
             // The next leader verifies and uploads from now on.
             drop(verifier);
+            let successor = fanout.successor();
             drop(fanout);
+            let _ = time::timeout(limit / 2, successor.give_back()).await;
             consensus.shutdown().await;
             let syncing = images.images().into_iter().map(|image| async move {
                 if let Err(error) = image.checkpoint().await {

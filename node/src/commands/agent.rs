@@ -76,6 +76,7 @@ impl RunningAgent {
         placement: Placement,
         has_application: bool,
     ) -> Result<Self, CommandError> {
+        let is_forced = *take_over;
         // Nobody else can ship to a single machine: an agent that it still knows is the previous one, which has died.
         // Among several, the one that runs the application ships, provided that its copy continues the newest state.
         let take_over = *take_over || placement == Placement::SingleMachine || has_application;
@@ -94,6 +95,7 @@ impl RunningAgent {
             credentials: client.credentials(),
             placement,
             trusts_restores: has_application,
+            is_forced,
         });
         let agent = agent.await.map_err(|error| failure(&error))?;
         let http = match http {

@@ -6,9 +6,10 @@ use seawall_proto::database_name::DatabaseName;
 use super::error::CommandError;
 use crate::config::AgentConfig;
 
-#[derive(Args)]
+#[derive(Args, Default)]
 pub(super) struct ClaimArgs {
-    /// Take over databases that another agent is still shipping. That agent is fenced off.
+    /// Take over databases that another agent is still shipping, or that another cluster with `takeover: manual` writes
+    /// to the destinations. The other one gets no more receipts.
     #[arg(long)]
     pub(super) take_over: bool,
     /// Make this machine's copy of a database the newest state, although the cluster follows another copy. Earlier

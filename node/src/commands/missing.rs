@@ -15,6 +15,7 @@ use tokio::sync::OnceCell;
 
 use super::ask::{RESPONSE_TIMEOUT, ask, origins_of};
 use super::blank::{followed, is_blank};
+use super::claim_args::ClaimArgs;
 use super::client_args::Client;
 use super::error::CommandError;
 use super::found_before::{found_before, is_kept};
@@ -23,12 +24,16 @@ use super::overlooked::{has_file_name, overlooked_backups};
 use super::progress::TerminalProgress;
 use super::restore_sources::{BackupLocation, destinations, source_of};
 use crate::config::{DatabaseConfig, RunConfig};
+use seawall_host::time::Instant;
 
 /// How long to wait for all places to say which databases they have. One may be the only one with some of them, and the
 /// application would start without these.
 const LISTING_TIMEOUT: Duration = Duration::from_mins(5);
 /// How long to wait for the other machines to say which databases there are.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long destinations may take to show who has a database, even after one of them has used up all patience.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Restores every missing database that has a backup, to its newest state. On a single machine, a deleted database that
 /// only a pattern would find stays deleted, unless its whole directory is gone. `identities` decrypt backups.
@@ -39,7 +44,7 @@ pub(super) async fn restore_missing(
     config: &RunConfig,
     node: &Node,
     identities: Option<Identities>,
-    new_lineage: &[DatabaseName],
+    ClaimArgs { take_over, new_lineage }: &ClaimArgs,
 ) -> Result<Vec<DatabaseName>, CommandError> {
     let nodes = config.agent.cluster.clone();
     let client = Client::open(&config.agent.client).await?;
@@ -62,7 +67,7 @@ pub(super) async fn restore_missing(
     let Findings { known_by_content, replaceable } = refuse_left_behind(node, unchosen, is_current).await?;
     wanted.extend(others.into_iter().filter(|database| replaceable.contains(&database.name)));
     patience = patience.min(RESPONSE_TIMEOUT);
-    let successor = node.successor();
+    let successor = node.successor().forced(*take_over);
     for DatabaseConfig { path, name } in &wanted {
         let is_there = disk::exists(path).await.map_err(|error| failure(&error))?;
         // A file that can't be read is left alone.
@@ -107,6 +112,10 @@ async fn restore_one(
     if origins.is_empty() {
         return Ok(false);
     }
+    let allowed = successor.may_take_over(name, Instant::now() + (*patience).max(LOOK_TIMEOUT)).await;
+    allowed.map_err(|cause| {
+        failure(&format!("the application was not started, because {cause}. For a copy, use `seawall restore`"))
+    })?;
     if let Some(directory) = options.output.parent() {
         disk::create_directories(directory).await.map_err(|error| failure(&error))?;
     }
@@ -181,7 +190,8 @@ mod tests {
         config.machines.as_ref().unwrap().join(&mut config.node, Some(&machines[0]), true).await.unwrap();
         let parts = NodeParts::new(&config.node, SledKv::opener()).unwrap();
         let node = Node::start(config.node.clone(), parts).await.unwrap();
-        let restored = time::timeout(CATCH_UP_TIMEOUT / 2, restore_missing(&config, &node, None, &[])).await;
+        let restored =
+            time::timeout(CATCH_UP_TIMEOUT / 2, restore_missing(&config, &node, None, &ClaimArgs::default())).await;
         assert!(restored.is_ok_and(|restored| restored.is_ok()));
     }
 }

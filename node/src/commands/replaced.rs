@@ -18,7 +18,7 @@ use super::error::CommandError;
 use super::outdated::{LOOKS_AT_ONCE, warn_of_doubt};
 use crate::config::RunConfig;
 
-/// How long destinations may take to show their fences. After that, the first upload finds them.
+/// How long destinations may take to show their records. After that, the first upload finds them.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Fails if another machine has continued a database of this single one, as when a deploy is rolled back to an old disk.

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use clap::Args;
 use futures::{StreamExt, stream};
 use schemars::JsonSchema;
-use seawall_destination::{self as destination, Deletion, NamedDestination, open_to_read};
+use seawall_destination::{self as destination, Deletion, ListedObject, NamedDestination, open_to_read};
 use seawall_host::time::UnixMillis;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::object_name::{Level, ObjectName};
-use seawall_server::fanout::{expired, wanted};
-use seawall_server::restore::{DestinationSource, SourceObject, time_of_state};
+use seawall_proto::object_name::Level;
+use seawall_server::fanout::{expired, expired_lineages, wanted};
+use seawall_server::restore::{DestinationSource, RestoreSource, SearchScope, When, time_of_state};
 use serde::Serialize;
 
 use super::destination_args::read_identities;
@@ -84,8 +84,8 @@ impl RetentionArgs {
             let mut named = destination::open(config, environment).map_err(invalid)?;
             let readable = open_to_read(&config.url, &config.options, identities.clone(), environment);
             named.destination = readable.map_err(invalid)?;
-            for (database, objects) in self.list(&named).await? {
-                views.push(look(&named, &database, objects).await?);
+            for (database, listed) in self.list(&named).await? {
+                views.extend(look(&named, &database, &listed).await?);
             }
         }
         if self.json {
@@ -94,31 +94,36 @@ impl RetentionArgs {
         views.iter().try_for_each(show)
     }
 
-    async fn list(&self, named: &NamedDestination) -> Result<BTreeMap<DatabaseName, Vec<SourceObject>>, CommandError> {
+    async fn list(&self, named: &NamedDestination) -> Result<BTreeMap<DatabaseName, Vec<ListedObject>>, CommandError> {
         let prefix = self.database.as_ref().map_or_else(String::new, |database| format!("{database}/@"));
         let listed = named.destination.list(&prefix).await;
-        let origin: Arc<str> = Arc::from(named.destination.url());
-        let mut databases: BTreeMap<DatabaseName, Vec<SourceObject>> = BTreeMap::new();
+        let mut databases: BTreeMap<DatabaseName, Vec<ListedObject>> = BTreeMap::new();
         for object in listed.map_err(|error| CommandError::failure(error.to_string()))? {
-            let Some((database, name)) = object.name.split_once("/@") else { continue };
-            let parsed = (database.parse::<DatabaseName>(), format!("@{name}").parse::<ObjectName>());
-            let (Ok(database), Ok(name)) = parsed else { continue };
-            databases.entry(database).or_default().push(SourceObject::listed(&origin, name, object.size));
+            let Some(Ok(database)) = object.name.split_once("/@").map(|(database, _)| database.parse()) else {
+                continue;
+            };
+            databases.entry(database).or_default().push(object);
         }
         Ok(databases)
     }
 }
 
+/// `None` if `listed` has no segments.
 async fn look(
     named: &NamedDestination,
     database: &DatabaseName,
-    objects: Vec<SourceObject>,
-) -> Result<RetentionView, CommandError> {
+    listed: &[ListedObject],
+) -> Result<Option<RetentionView>, CommandError> {
     let source = DestinationSource::new(Arc::clone(&named.destination), database.clone());
-    let read = stream::iter(wanted(&objects)).map(|(state, object)| {
-        let source = &source;
-        async move { time_of_state(source, object, state.1).await.map(|time| (state, time)) }
-    });
+    let listing = source.list(SearchScope::Narrow).await.map_err(|error| CommandError::failure(error.to_string()))?;
+    let Some(newest) = listing.newest(When::Newest) else { return Ok(None) };
+    let objects = listing.objects;
+    let read = stream::iter(wanted(&objects).into_iter().filter(|((lineage, _), _)| *lineage == newest)).map(
+        |(state, object)| {
+            let source = &source;
+            async move { time_of_state(source, object, state.1).await.map(|time| (state, time)) }
+        },
+    );
     let mut read = read.buffer_unordered(READS_AT_ONCE);
     let mut times = BTreeMap::new();
     while let Some(found) = read.next().await {
@@ -126,7 +131,10 @@ async fn look(
         times.insert(state, time);
     }
     drop(read);
-    let expired: BTreeSet<usize> = expired(&objects, &times, &named.retention, UnixMillis::now()).into_iter().collect();
+    let (retention, now) = (&named.retention, UnixMillis::now());
+    let mut expired: BTreeSet<usize> = expired((&objects, newest), &times, retention, now).into_iter().collect();
+    let earlier = expired_lineages(listed, newest, retention, now);
+    expired.extend((0..objects.len()).filter(|index| earlier.contains(&objects[*index].name.lineage)));
     let mut levels: BTreeMap<Level, LevelView> = BTreeMap::new();
     for (index, object) in objects.iter().enumerate() {
         let level = object.name.level;
@@ -144,13 +152,13 @@ async fn look(
             view.expired_bytes += object.size;
         }
     }
-    Ok(RetentionView {
+    Ok(Some(RetentionView {
         database: database.to_string(),
         destination: named.name.clone(),
         deletes: named.retention.deletion == Deletion::Expired,
         levels: levels.into_values().collect(),
         expired: expired.into_iter().map(|index| objects[index].name.to_string()).collect(),
-    })
+    }))
 }
 
 fn show(view: &RetentionView) -> Result<(), CommandError> {

@@ -192,19 +192,38 @@ async fn start(
     // Nobody else has the data of a single machine, but the database files and the destinations are enough to go on.
     let is_alone = config.machines.is_none();
     let node = node::start(config.node.clone(), file, NodeSizes::small(), is_alone).await?;
+    match start_agent(config, &node, claim, has_application, identities).await {
+        Ok(agent) => Ok((node, agent)),
+        Err(error) => {
+            // This gives back what was taken over so far.
+            node.shutdown(node::DRAIN_TIMEOUT).await;
+            Err(error)
+        }
+    }
+}
+
+/// Starts the agent. If it `has_application`, the databases are ready for that afterwards.
+async fn start_agent(
+    config: &RunConfig,
+    node: &Node,
+    claim: &ClaimArgs,
+    has_application: bool,
+    identities: Option<Identities>,
+) -> Result<RunningAgent, CommandError> {
+    let is_alone = config.machines.is_none();
     let mut known_by_content = Vec::new();
     if has_application {
         // This machine's data may be newer than what is at the destinations.
-        wait_for_leader(&node).await;
+        wait_for_leader(node).await;
         if is_alone {
-            refuse_replaced(config, &node).await?;
+            refuse_replaced(config, node).await?;
         }
-        known_by_content = restore_missing(config, &node, identities, &claim.new_lineage).await?;
+        known_by_content = restore_missing(config, node, identities, claim).await?;
     }
     let placement = if is_alone { Placement::SingleMachine } else { Placement::AmongMachines };
     let agent = RunningAgent::start(config.agent.clone(), claim, placement, has_application).await?;
     wait_for_claims(agent.databases(), &known_by_content).await?;
-    Ok((node, agent))
+    Ok(agent)
 }
 
 async fn wait_for_leader(node: &Node) {

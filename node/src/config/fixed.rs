@@ -18,6 +18,7 @@ pub fn of_node(old: &NodeConfig, new: &NodeConfig) -> Vec<&'static str> {
         members,
         follows_lists: _,
         witness,
+        takeover,
         disk,
         destinations: _,
         security: NodeSecurity { tls, insecure, tokens: _, http_tls, limits },
@@ -32,6 +33,7 @@ pub fn of_node(old: &NodeConfig, new: &NodeConfig) -> Vec<&'static str> {
         ("node.witness", *witness != old.witness),
         ("cluster.name", *cluster_name != old.cluster_name),
         ("cluster.nodes", *members != old.members),
+        ("takeover", *takeover != old.takeover),
         ("disk", *disk != old.disk),
         ("tls", *tls != old.security.tls),
         ("insecure", *insecure != old.security.insecure),
@@ -52,6 +54,7 @@ pub fn of_run(old: &RunConfig, new: &RunConfig) -> Vec<&'static str> {
         ("data-dir", node.data_dir != old.node.data_dir),
         ("socket", agent.socket != old.agent.socket),
         ("http", node.http != old.node.http),
+        ("takeover", node.takeover != old.node.takeover),
         ("disk", node.disk != old.node.disk),
         ("wal-limit", agent.wal_limit != old.agent.wal_limit),
     ])

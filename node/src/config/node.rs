@@ -100,6 +100,7 @@ pub fn parse_node(file: &Path, text: &str, environment: Environment<'_>) -> Resu
         members,
         follows_lists: false,
         witness,
+        takeover: raw.takeover.as_deref().map(|raw| document.value("takeover", raw)).transpose()?,
         disk,
         destinations,
         security,
@@ -160,6 +161,11 @@ pub(super) struct RawNodeFile {
     /// Where backups go; the same on every node. Default: none.
     #[serde(default)]
     destinations: Vec<RawDestination>,
+    /// `auto`: another cluster may take the databases over at the destinations, as a new container does. `manual`: it
+    /// needs `--take-over`. Default: `auto` for one node, otherwise `manual`.
+    #[serde(default, deserialize_with = "present")]
+    #[schemars(extend("enum" = ["auto", "manual"]))]
+    takeover: Option<Written<String>>,
     /// Whom to tell what needs attention; the same on every node; see docs/alerts.md.
     #[serde(default)]
     alerts: RawAlerts,

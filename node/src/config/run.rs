@@ -161,6 +161,7 @@ impl RunConfig {
             members: vec![MemberConfig { id: 1, address }],
             follows_lists: false,
             witness: false,
+            takeover: raw.takeover.as_deref().map(|raw| document.value("takeover", raw)).transpose()?,
             disk: parse_disk(&document, &raw.disk)?,
             destinations,
             security: NodeSecurity {
@@ -211,6 +212,11 @@ pub(super) struct RawRunFile {
     /// Where backups go. Here, `upload-interval` defaults to `1s` and `upload-size` to `4MiB`. Default: none.
     #[serde(default)]
     destinations: Vec<RawDestination>,
+    /// `auto`: another cluster may take the databases over at the destinations, as a new container does. `manual`: it
+    /// needs `--take-over`. Default: `auto` for one machine, otherwise `manual`.
+    #[serde(default, deserialize_with = "present")]
+    #[schemars(extend("enum" = ["auto", "manual"]))]
+    takeover: Option<Written<String>>,
     /// Whom to tell what needs attention; see docs/alerts.md.
     #[serde(default)]
     alerts: RawAlerts,

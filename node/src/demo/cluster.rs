@@ -75,6 +75,7 @@ impl EmbeddedCluster {
                 members: members.clone(),
                 follows_lists: true,
                 witness: false,
+                takeover: None,
                 disk: DiskConfig::default(),
                 destinations: self.destinations.clone(),
                 security: NodeSecurity::default(),

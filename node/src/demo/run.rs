@@ -127,6 +127,7 @@ async fn demonstrate(directory: &Path, seconds: u64, say: &(dyn Fn(&str) + Send 
         credentials: None,
         placement: Placement::Apart,
         trusts_restores: false,
+        is_forced: false,
     })
     .await?;
     let handle = agent.databases().get(&name).expect("it was configured");

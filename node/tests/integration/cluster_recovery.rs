@@ -441,7 +441,10 @@ fn a_copy_that_was_refused_does_not_become_the_newest_by_the_loss_of_the_cluster
     // Only the agent knows, as with a copy that was never followed.
     for destination in ["one", "two"] {
         for lineage in fs::read_dir(cluster.path(destination).join("app")).unwrap() {
-            fs::remove_dir_all(lineage.unwrap().path().join("handovers")).unwrap();
+            let lineage = lineage.unwrap().path();
+            if !lineage.ends_with("@generations") {
+                fs::remove_dir_all(lineage.join("handovers")).unwrap();
+            }
         }
     }
 

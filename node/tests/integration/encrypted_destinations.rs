@@ -76,6 +76,8 @@ fn what_is_stored_betrays_no_content_and_comes_back_with_the_identity_alone() {
             let mut check = Command::new("sha256sum");
             let check = check.args(["--check", "--status"]).arg(path).current_dir(path.parent().unwrap());
             assert!(check.status().unwrap().success(), "{shown}");
+        } else if shown.to_string().contains("/@generations/") {
+            assert!(!contains(content, b"app.db"), "{shown}");
         } else if !shown.to_string().ends_with(".seawall") {
             assert!(content.starts_with(b"age-encryption.org/v1\n") && shown.to_string().ends_with(".age"), "{shown}");
         }

@@ -19,16 +19,13 @@ fn start(log: &TestLog, destinations: Vec<NamedDestination>) -> Fanout {
 }
 
 fn start_with(log: &TestLog, destinations: Vec<NamedDestination>, kept_entries: u64) -> Fanout {
-    start_by(FanoutOptions { kept_entries, ..FanoutOptions::default() }, log, destinations)
-}
-
-fn start_by(options: FanoutOptions, log: &TestLog, destinations: Vec<NamedDestination>) -> Fanout {
     seawall_host::real::install();
     let options = FanoutOptions {
         progress_interval: SHORT,
         retry_first: Duration::from_millis(10),
         retry_most: Duration::from_millis(50),
-        ..options
+        kept_entries,
+        ..FanoutOptions::default()
     };
     Fanout::start(options, destinations, Arc::new(log.clone()), Arc::new(log.clone()))
 }
@@ -80,23 +77,21 @@ async fn one_that_is_away_for_too_long_keeps_no_log_and_gets_what_changed_as_one
 }
 
 #[tokio::test]
-async fn one_that_another_cluster_took_over_meanwhile_gets_what_changed_and_nothing_is_promised() {
+async fn one_that_another_cluster_took_over_meanwhile_is_told_and_nothing_is_promised() {
     let (log, store) = (TestLog::leader(), TestDestination::new());
     log.limit_destinations(LIMIT);
-    let options = FanoutOptions { fences: true, ..FanoutOptions::default() };
-    let fanout = start_by(options, &log, vec![store.named("a", SHORT)]);
+    let fanout = start(&log, vec![store.named("a", SHORT)]);
     let first = log.commit(&name("app"), 3, 20);
     arrives(&log, &store, "a", first).await;
     store.behave(Behaviour::Fails);
     let head = outgrow(&log);
     until("the decree", || status(&fanout, "a").state == UploadState::Detached).await;
     log.drop_records(&name("app"), head);
-    store.put("app/@fence/0000000000000002", Bytes::new());
+    store.put("app/@generations/0000000000000003", Bytes::new());
     store.behave(Behaviour::Works);
-    until("the upload", || status(&fanout, "a").watermark == head).await;
-    assert_eq!(rebuild(&store, &name("app")).await.0, head);
+    until("the refusal", || status(&fanout, "a").state == UploadState::Fenced).await;
     let error = status(&fanout, "a").last_error.unwrap();
-    assert!(error.contains("another machine took over app"), "{error}");
+    assert!(error.contains("app/@generations/0000000000000003") && error.contains("--take-over"), "{error}");
     assert_eq!(log.watermark(&name("app"), "a"), first);
 }
 

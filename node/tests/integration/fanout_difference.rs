@@ -105,7 +105,7 @@ async fn without_proven_hashes_everything_is_uploaded() {
 
 /// The lost cluster was only out of reach, and goes on deleting what has expired.
 #[tokio::test]
-async fn what_another_cluster_continues_does_not_expire() {
+async fn a_cluster_that_was_taken_over_deletes_nothing() {
     let (theirs, place) = (TestLog::leader(), TestDestination::new());
     let second = Duration::from_secs(1);
     let small = place.named("a", SHORT);
@@ -116,29 +116,16 @@ async fn what_another_cluster_continues_does_not_expire() {
     let _theirs = start(&theirs, NamedDestination { windows, retention, ..small });
     let progress = || theirs.progress(&name("app"), "a").unwrap_or_default();
     until("their uploads", || progress().watermark == 1).await;
-
-    let ours = go_on(&place, PAGES).await;
-    assert!(bytes_of(&place, OURS) < LITTLE);
     let head = theirs.commit(&name("app"), 1, 30);
     until("their snapshot", || progress().snapshot == head.0).await;
     theirs.set_time(1_000_000);
     until("their floors", || progress().floors.iter().any(|floors| floors.snapshot == head.0)).await;
-    theirs.set_time(2_000_000);
-    let their_objects = || place.objects().into_keys().filter(|path| path.starts_with("app/@1/")).collect::<Vec<_>>();
-    until("all to go but their snapshot and what ours continues", || their_objects().len() == 2).await;
-    assert_eq!(restored(&ours, &place).await, Ok(Txid(2)));
 
-    // Once ours has a snapshot, it needs nothing of theirs.
-    let fanout = start(&ours, place.named("a", SHORT));
-    until("our uploads to be known", || !fanout.handle().status().is_empty()).await;
-    fanout.handle().request_snapshot(&name("app"), "a");
-    until("our snapshot", || ours.progress(&name("app"), "a").unwrap().snapshot > 0).await;
-    let first = format!("{:016x}-{:016x}-", 1, 1);
-    assert!(their_objects().iter().any(|path| path.contains(&first)));
-    let next = theirs.commit(&name("app"), 1, 30);
-    until("their next upload", || progress().watermark == next.0).await;
-    theirs.set_time(4_000_000);
-    until("their first copy to go", || !their_objects().iter().any(|path| path.contains(&first))).await;
+    let ours = go_on(&place, PAGES).await;
+    let (before, due) = (place.objects(), progress().retention_due_ms);
+    theirs.set_time(2_000_000);
+    until("their next sweep", || progress().retention_due_ms > due).await;
+    assert!(before.keys().all(|path| place.has(path)));
     assert_eq!(restored(&ours, &place).await, Ok(Txid(2)));
 }
 

@@ -106,16 +106,17 @@ async fn a_database_that_is_not_written_to_makes_no_request() {
     until("the watermark", || log.watermark(&name("app"), "a") >= head).await;
     // Once only. Then nothing changes any more.
     until("its snapshot", || of_level(&a, Level::Snapshot).len() == 1).await;
-    let before = a.requests();
-    // The other database has new commits, so that time passes here too.
-    for _ in 0..30 {
+    let commit_to_other = async || {
         let head = log.commit(&name("other"), 1, 12);
         until("the other's watermark", || log.watermark(&name("other"), "a") >= head).await;
+    };
+    commit_to_other().await;
+    let before = a.requests_for("app/");
+    // The other database has new commits, so that time passes here too.
+    for _ in 0..30 {
+        commit_to_other().await;
     }
-    let others = || a.objects().keys().filter(|name| name.starts_with("other/")).count();
-    let expected = || 2 + others();
-    until("a look, its origin, and one request for each object", || (a.requests() - before) as usize == expected())
-        .await;
+    assert_eq!(a.requests_for("app/"), before);
 }
 
 #[tokio::test]

@@ -69,6 +69,7 @@ async fn a_recovery_mark_stops_uploads_even_if_it_cannot_be_read() {
         .await;
     assert!(!store.has("app/"));
     store.remove(&mark);
+    store.behave(Behaviour::Works);
     until("the watermark", || log.watermark(&name("app"), "a") == head).await;
 }
 

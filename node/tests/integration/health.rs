@@ -255,7 +255,11 @@ fn a_single_machine_that_was_taken_over_is_not_safe() {
     application::create(&machine.path("app.db"));
     let process = machine.start();
     sync(machine.directory.path());
-    stdout(&seawall_in(&machine.path("staging"), &["run", "app.db", "file://../backups/app", "--", "true"]));
+    // It is killed, so it does not give the database back.
+    seawall_in(
+        &machine.path("staging"),
+        &["run", "app.db", "file://../backups/app", "--", "sh", "-c", "kill -9 $PPID"],
+    );
     application::write(&machine.path("app.db"), SEED, Some(1));
     machine.wait_until("not-safe", "another machine has taken over `app` at backups: ");
     assert!(!stdout(&machine.command(&["status"])).contains("Backed up so far"));

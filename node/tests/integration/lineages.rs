@@ -1,6 +1,7 @@
 //! Which history of a database continues after the loss of a cluster, or next to another one. With real processes.
 
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use prost::Message;
@@ -14,6 +15,13 @@ use crate::support::encryption::IDENTITY;
 use crate::support::{Cluster, seawall, stdout, wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Moves the lineages of a database to another directory, without their records.
+fn move_lineages(from: &Path, to: &Path) {
+    for lineage in fs::read_dir(from).unwrap().map(Result::unwrap).filter(|it| it.file_name() != "@generations") {
+        fs::rename(lineage.path(), to.join(lineage.file_name())).unwrap();
+    }
+}
 
 #[test]
 fn a_new_cluster_continues_at_the_same_destinations() {
@@ -36,6 +44,12 @@ fn a_new_cluster_continues_at_the_same_destinations() {
     cluster.wait_for_leader();
     cluster.start_agent();
     application::write(&database, SEED, Some(10));
+    // The lost cluster had several nodes.
+    wait_for("the refusal", TIMEOUT, || {
+        cluster.sync("app", "all", "10s").unwrap_err().contains("once with `--take-over`")
+    });
+    cluster.take_agent().terminate(TIMEOUT);
+    cluster.start_agent_with(&["--take-over"]);
     cluster.sync_until_done("app", "all", TIMEOUT);
     assert!(application::read_commits(&database) > before);
     compare(&cluster, &database);
@@ -124,9 +138,7 @@ fn a_parent_that_arrives_late_is_a_fork_unless_the_same_file_went_on() {
         fs::remove_dir_all(cluster.path("two/app")).unwrap();
         cluster.start_nodes();
         ship(&mut cluster, if is_copy { &copy } else { &original }, 3);
-        for lineage in fs::read_dir(cluster.path("late")).unwrap().map(Result::unwrap) {
-            fs::rename(lineage.path(), cluster.path("one/app").join(lineage.file_name())).unwrap();
-        }
+        move_lineages(&cluster.path("late"), &cluster.path("one/app"));
         let restored = cluster.restore(&format!("file://{}/app", cluster.path("one").display()), &[]);
         if is_copy {
             assert!(restored.unwrap_err().contains("with --lineage:"));
@@ -144,9 +156,7 @@ fn a_cluster_that_shares_a_place_is_not_taken_for_a_successor() {
     let (theirs, junk) = Cluster::shipping("");
     application::write(&junk, SEED + 1, Some(5));
     theirs.sync_until_done("app", "all", TIMEOUT);
-    for lineage in fs::read_dir(theirs.path("one/app")).unwrap().map(Result::unwrap) {
-        fs::rename(lineage.path(), ours.path("one/app").join(lineage.file_name())).unwrap();
-    }
+    move_lineages(&theirs.path("one/app"), &ours.path("one/app"));
 
     let source = format!("file://{}/app", ours.path("one").display());
     let asked = ours.restore(&source, &[]).unwrap_err();
@@ -160,7 +170,7 @@ fn a_cluster_that_shares_a_place_is_not_taken_for_a_successor() {
 }
 
 #[test]
-fn two_clusters_at_an_encrypted_destination_notice_each_other() {
+fn of_two_clusters_at_an_encrypted_destination_the_later_one_takes_over_and_both_say_so() {
     let shared = tempfile::tempdir().unwrap();
     let mut both = [(); 2].map(|()| Cluster::new(1, ""));
     let databases = both.each_mut().map(|cluster| {
@@ -168,14 +178,15 @@ fn two_clusters_at_an_encrypted_destination_notice_each_other() {
         cluster.replace_destination("name: one,", "name: one, verify-interval: 5m,");
         std::os::unix::fs::symlink(shared.path(), cluster.path("one")).unwrap();
         cluster.encrypt_destinations();
-        cluster.ship()
+        let database = cluster.ship();
+        cluster.sync_until_done("app", "all", TIMEOUT);
+        database
     });
-    wait_for("both report the other", TIMEOUT, || {
-        for (cluster, database) in both.iter().zip(&databases) {
-            application::write(database, SEED, Some(1));
-            cluster.sync_until_done("app", "all", TIMEOUT);
-        }
-        both.iter().all(|cluster| cluster.log_of("node1").contains("another cluster has also uploaded"))
+    wait_for("the later one reports the other", TIMEOUT, || {
+        databases.iter().for_each(|database| application::write(database, SEED, Some(1)));
+        assert!(both[0].sync("app", "all", "60s").unwrap_err().contains("another machine took over"));
+        both[1].sync_until_done("app", "all", TIMEOUT);
+        both[1].log_of("node1").contains("another cluster has also uploaded")
     });
 }
 

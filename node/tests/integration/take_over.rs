@@ -15,6 +15,11 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// An application that does nothing until it is stopped.
 const IDLE: &str = "trap exit TERM; echo > started; while :; do sleep 0.05; done";
 
+/// The options that a message tells people to start with: the last words in backticks.
+fn advised_options(message: &str) -> Vec<&str> {
+    message.rsplit('`').nth(1).unwrap().split(' ').collect()
+}
+
 /// Destinations, and machines that use them.
 struct Deployment {
     directory: tempfile::TempDir,
@@ -57,12 +62,18 @@ impl Deployment {
 
     /// Starts `seawall run` on the disk `name`, with this shell script as the application.
     fn start(&self, name: &str, application: &str) -> Machine {
+        self.start_with(name, &[], application)
+    }
+
+    /// The same with more `options`.
+    fn start_with(&self, name: &str, options: &[&str], application: &str) -> Machine {
         let disk = self.disk(name);
         let _ = fs::remove_file(disk.join("started"));
         let log = File::options().create(true).append(true).open(disk.join("run.log")).unwrap();
         let child = Command::new(env!("CARGO_BIN_EXE_seawall"))
             .args(["run", "app.db"])
             .args(self.destinations.iter().map(|destination| self.url_at(destination)))
+            .args(options)
             .args(["--", "sh", "-c", application])
             .current_dir(&disk)
             .stdin(Stdio::null())
@@ -85,6 +96,19 @@ impl Deployment {
         application::write(&machine.database(), SEED, Some(commits));
         machine.sync().unwrap();
         machine
+    }
+
+    /// Runs a console on the disk `name`, which only reads. Returns its exit code.
+    fn console(&self, name: &str) -> Option<i32> {
+        self.start(name, "cat app.db > /dev/null").process.wait(TIMEOUT).code()
+    }
+
+    /// The records at the first destination, lowest first.
+    fn records(&self) -> Vec<PathBuf> {
+        let records = fs::read_dir(self.path("backups/app/@generations")).unwrap();
+        let mut records: Vec<_> = records.map(|record| record.unwrap().path()).collect();
+        records.sort();
+        records
     }
 
     /// The number of commits in a restore without a lineage, or its error.
@@ -165,16 +189,17 @@ fn who_takes_over_and_dies_before_it_writes_leaves_everything_as_it_was() {
     let mut broken = deployment.start("second", "kill -9 $PPID");
     broken.process.wait(TIMEOUT);
     old.write(3);
-    assert!(old.sync().unwrap_err().contains("took over"));
-    // A restart changes nothing, because the other machine may have started to write.
-    old.process.kill();
-    let old = deployment.join("first");
-    old.write(1);
-    assert!(old.sync().unwrap_err().contains("took over"));
+    let error = old.sync().unwrap_err();
+    assert!(error.contains("took over") && error.contains("has not changed it yet"), "{error}");
     assert_eq!(old.process.terminate(TIMEOUT).code(), Some(3));
+    assert_eq!(deployment.restore(&[]), Ok(13), "everything that is there, promised or not");
 
+    let old = deployment.start_with("first", &advised_options(&error), IDLE);
+    old.wait_started();
+    old.write(1);
+    old.sync().unwrap();
     let next = deployment.join("third");
-    assert_eq!(read_commits(&next.database()), 14, "everything that is there, promised or not");
+    assert_eq!(read_commits(&next.database()), 14);
     next.write(1);
     next.sync().unwrap();
     assert_eq!(deployment.restore(&[]), Ok(15));
@@ -210,8 +235,164 @@ fn a_restart_with_its_disk_takes_nothing_over() {
     let machine = deployment.join("first");
     machine.write(1);
     machine.sync().unwrap();
-    let fences = deployment.path("backups/app/@fence");
-    assert_eq!(fs::read_dir(fences).unwrap().count(), 1);
+    assert_eq!(deployment.records().len(), 2, "a take and a start");
+}
+
+#[test]
+fn a_console_that_only_reads_gives_the_database_back() {
+    let deployment = Deployment::with(&["backups", "second-backups"]);
+    let production = deployment.begin(10);
+    assert_eq!(deployment.console("laptop"), Some(0));
+    production.write(1);
+    production.sync().unwrap();
+
+    // Now production notices, and has commits that the console lacks.
+    let console = deployment.join("desktop");
+    production.write(1);
+    assert!(production.sync().unwrap_err().contains("has not changed it yet"));
+    assert!(console.process.terminate(TIMEOUT).success());
+    production.sync().unwrap();
+    assert_eq!(deployment.restore(&[]), Ok(12));
+
+    // A console with what it restored earlier does not start, and fences nobody.
+    assert_eq!(deployment.console("desktop"), Some(1));
+    production.write(1);
+    production.sync().unwrap();
+    assert_eq!(deployment.restore(&[]), Ok(13));
+}
+
+#[test]
+fn a_console_that_comes_back_with_an_old_state_uploads_nothing() {
+    let deployment = Deployment::new();
+    let production = deployment.begin(10);
+    assert_eq!(deployment.console("laptop"), Some(0));
+    production.write(1);
+    production.sync().unwrap();
+    // Without an application, nothing is refused at the start.
+    let laptop = deployment.disk("laptop");
+    let _running = run(&laptop, &["app.db", &deployment.url()]);
+    application::write(&laptop.join("app.db"), SEED, Some(5));
+    wait_for("the refusal", TIMEOUT, || sync(&laptop).unwrap_err().contains("took over app at"));
+    production.write(1);
+    production.sync().unwrap();
+    assert_eq!(deployment.restore(&[]), Ok(12));
+}
+
+#[test]
+fn the_advice_after_staging_has_written_brings_production_back() {
+    let deployment = Deployment::new();
+    let production = deployment.begin(10);
+    let staging = deployment.join("staging");
+    staging.write(5);
+    assert!(staging.process.terminate(TIMEOUT).success());
+    production.write(1);
+    let error = production.sync().unwrap_err();
+    assert!(error.contains("delete Seawall's data directory"), "{error}");
+    assert_eq!(production.process.terminate(TIMEOUT).code(), Some(3));
+
+    fs::remove_dir_all(production.disk.join(".app.db-seawall")).unwrap();
+    let production = deployment.start_with("first", &advised_options(&error), IDLE);
+    production.wait_started();
+    production.sync().unwrap();
+    assert_eq!(deployment.restore(&[]), Ok(11));
+    production.write(1);
+    production.sync().unwrap();
+    assert_eq!(read_commits(&deployment.join("next").database()), 12);
+}
+
+#[test]
+fn an_earlier_state_that_is_started_on_a_new_disk_stays_the_newest() {
+    let deployment = Deployment::new();
+    let first = deployment.begin(10);
+    let history = seawall(["restore", "--dry-run", "--json", &deployment.url(), "-o", "unused.db"]);
+    let txid = serde_json::from_slice::<serde_json::Value>(&history.stdout).unwrap()["txid"].to_string();
+    first.write(5);
+    assert!(first.process.terminate(TIMEOUT).success());
+    let file = deployment.disk("second").join("app.db");
+    assert!(seawall(["restore", "--txid", &txid, &deployment.url(), "-o", file.to_str().unwrap()]).status.success());
+    let second = deployment.join("second");
+    second.sync().unwrap();
+    assert!(second.process.terminate(TIMEOUT).success());
+    assert_eq!(deployment.restore(&[]), Ok(10));
+    assert_eq!(read_commits(&deployment.join("third").database()), 10);
+}
+
+#[test]
+fn nobody_takes_over_from_a_manual_cluster_without_an_operator() {
+    let deployment = Deployment::new();
+    let disk = deployment.disk("first");
+    let config = "databases: [{ path: app.db, name: app }]\ndestinations: [file://../backups]\ntakeover: manual\n";
+    fs::write(disk.join("seawall.yml"), config).unwrap();
+    application::create(&disk.join("app.db"));
+    application::write(&disk.join("app.db"), SEED, Some(10));
+    let _production = run(&disk, &[]);
+    wait_for("the first receipt", TIMEOUT, || sync(&disk).is_ok());
+
+    let mut refused = deployment.start("second", IDLE);
+    assert_eq!(refused.process.wait(TIMEOUT).code(), Some(1));
+    assert!(refused.log().contains("start once with `--take-over`"), "{}", refused.log());
+    assert!(!refused.database().exists() && deployment.records().len() == 2);
+
+    let second = deployment.start_with("second", &["--take-over"], IDLE);
+    second.wait_started();
+    second.write(1);
+    second.sync().unwrap();
+    application::write(&disk.join("app.db"), SEED, Some(5));
+    assert!(sync(&disk).unwrap_err().contains("took over"));
+    assert_eq!(deployment.restore(&[]), Ok(11));
+}
+
+#[test]
+fn a_takeover_is_noticed_after_all_records_were_deleted() {
+    let deployment = Deployment::new();
+    let old = deployment.begin(10);
+    deployment.records().iter().for_each(|record| fs::remove_file(record).unwrap());
+    let new = deployment.join("second");
+    new.write(1);
+    new.sync().unwrap();
+    old.write(5);
+    assert!(old.sync().unwrap_err().contains("took over"));
+    assert_eq!(deployment.restore(&[]), Ok(11));
+}
+
+#[test]
+fn a_machine_replaces_its_own_record_if_that_is_lost_or_damaged() {
+    let deployment = Deployment::new();
+    let machine = deployment.begin(10);
+    fs::write(deployment.records().last().unwrap(), "damaged").unwrap();
+    machine.write(1);
+    machine.sync().unwrap();
+    deployment.records().iter().for_each(|record| fs::remove_file(record).unwrap());
+    machine.write(1);
+    machine.sync().unwrap();
+    assert_eq!(read_commits(&deployment.join("second").database()), 12);
+}
+
+#[test]
+fn a_planted_record_is_named() {
+    let deployment = Deployment::new();
+    let machine = deployment.begin(10);
+    fs::write(deployment.path("backups/app/@generations/ffffffffffffffff"), "").unwrap();
+    assert!(machine.process.terminate(TIMEOUT).success());
+    let mut next = deployment.start("second", IDLE);
+    assert_eq!(next.process.wait(TIMEOUT).code(), Some(1));
+    assert!(next.log().contains("app/@generations/ffffffffffffffff"), "{}", next.log());
+}
+
+#[test]
+fn an_old_copy_of_the_destination_gives_no_receipt_until_it_can_restore() {
+    let deployment = Deployment::new();
+    let machine = deployment.begin(10);
+    let [backups, copy] = ["backups", "copy"].map(|name| deployment.path(name));
+    assert!(Command::new("cp").arg("-a").args([&backups, &copy]).status().unwrap().success());
+    machine.write(5);
+    assert!(machine.process.terminate(TIMEOUT).success());
+    fs::remove_dir_all(&backups).unwrap();
+    fs::rename(&copy, &backups).unwrap();
+    let machine = deployment.join("first");
+    machine.write(1);
+    machine.sync().unwrap();
+    assert_eq!(deployment.restore(&[]), Ok(16));
 }
 
 #[test]
@@ -327,4 +508,28 @@ fn an_application_is_not_started_while_the_directory_above_its_backups_is_missin
     assert!(!new.disk.join("started").exists());
     fs::create_dir(deployment.path("mount")).unwrap();
     new.wait_started();
+}
+
+#[test]
+fn what_earlier_containers_left_expires_and_records_do_not_pile_up() {
+    let deployment = Deployment::new();
+    let folders = || fs::read_dir(deployment.path("backups/app")).unwrap().map(|folder| folder.unwrap().path());
+    let lineages = || folders().filter(|folder| folder.join("origin").exists()).count();
+    assert!(deployment.begin(10).process.terminate(TIMEOUT).success());
+    for (number, days_ago) in [90, 80, 70].into_iter().enumerate() {
+        // What was stored since the last time becomes that old.
+        let aged = Command::new("find")
+            .arg(deployment.path("backups"))
+            .args(["-type", "f", "-mtime", "-1", "-exec", "touch", "-d", &format!("{days_ago} days ago"), "{}", "+"])
+            .status();
+        assert!(aged.unwrap().success());
+        let container = deployment.join(&format!("container-{number}"));
+        container.write(1);
+        container.sync().unwrap();
+        // Its own, and the last one from before the retention.
+        wait_for("the expiry", TIMEOUT, || lineages() == 2);
+        assert!(container.process.terminate(TIMEOUT).success());
+    }
+    assert_eq!(deployment.records().len(), 2);
+    assert_eq!(deployment.restore(&[]), Ok(13));
 }

@@ -89,7 +89,8 @@ fn a_plain_sync_fails_once_another_machine_has_taken_over_at_any_destination() {
     application::create(&old.join("app.db"));
     let _process = run(&old, &["app.db", "file://../one/app", "file://../two/app"]);
     stdout(&seawall_in(&old, &["sync", "--receipt", "all", "app"]));
-    stdout(&seawall_in(&new, &["run", "app.db", "file://../one/app", "--", "true"]));
+    // It is killed, so it does not give the database back.
+    seawall_in(&new, &["run", "app.db", "file://../one/app", "--", "sh", "-c", "kill -9 $PPID"]);
     application::write(&old.join("app.db"), SEED, Some(1));
     assert!(!seawall_in(&old, &["sync", "--receipt", "all", "app"]).status.success());
     stdout(&seawall_in(&old, &["sync", "--receipt", "quorum", "app"]));

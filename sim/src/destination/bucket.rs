@@ -183,6 +183,14 @@ impl Bucket {
         Some(name)
     }
 
+    /// Loses the objects with `part` in their names, as to a lifecycle rule.
+    pub fn expire(&self, part: &str) {
+        let (now, mut state) = (world::current().time(), self.state());
+        for name in state.store.names().into_iter().filter(|name| name.contains(part)) {
+            state.store.lose(now, &name);
+        }
+    }
+
     /// Flips a random bit of the object `name`, if it exists and is intact. Returns whether it did.
     pub fn corrupt(&self, name: &str) -> bool {
         let world = world::current();

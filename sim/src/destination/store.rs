@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use seawall_destination::{Creation, ListedObject};
+use seawall_host::time::UnixMillis;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::world::Machine;
@@ -16,6 +17,8 @@ use super::journal::{Change, JournalEntry};
 struct Object {
     content: Bytes,
     generation: u64,
+    /// Since the beginning of the run.
+    created: Duration,
 }
 
 /// The result of a creation.
@@ -75,7 +78,7 @@ impl Store {
         self.generations += 1;
         self.forgotten.remove(name);
         self.corrupted.remove(name);
-        self.objects.insert(name.to_owned(), Object { content, generation: self.generations });
+        self.objects.insert(name.to_owned(), Object { content, generation: self.generations, created: at });
         self.note(at, by, name, change);
         Stored::New(self.generations)
     }
@@ -157,13 +160,13 @@ impl Store {
     pub(super) fn list(&self, prefix: &str) -> Vec<ListedObject> {
         let found = self.objects.range::<str, _>((std::ops::Bound::Included(prefix), std::ops::Bound::Unbounded));
         let found = found.take_while(|(name, _)| name.starts_with(prefix));
-        found.map(|(name, object)| listed(name, object.content.len() as u64)).collect()
+        found.map(|(name, object)| listed(name, object.content.len() as u64, object.created)).collect()
     }
 
     /// Like [`Store::list`], as of the time `then`.
     pub(super) fn list_as_of(&self, prefix: &str, then: Duration) -> Vec<ListedObject> {
-        let mut found: BTreeMap<String, u64> =
-            self.list(prefix).into_iter().map(|object| (object.name, object.size)).collect();
+        let mut found: BTreeMap<String, ListedObject> =
+            self.list(prefix).into_iter().map(|object| (object.name.clone(), object)).collect();
         for entry in self.journal.iter().rev().take_while(|entry| entry.at > then) {
             if !entry.name.starts_with(prefix) {
                 continue;
@@ -173,12 +176,12 @@ impl Store {
                     found.remove(&entry.name);
                 }
                 Change::Replaced { former_size: size, .. } | Change::Deleted { size } | Change::Forgotten { size } => {
-                    found.insert(entry.name.clone(), size);
+                    found.insert(entry.name.clone(), listed(&entry.name, size, then));
                 }
                 Change::Corrupted { .. } => {}
             }
         }
-        found.into_iter().map(|(name, size)| ListedObject { name, size }).collect()
+        found.into_values().collect()
     }
 
     pub(super) fn names(&self) -> Vec<String> {
@@ -228,8 +231,9 @@ impl Store {
     }
 }
 
-fn listed(name: &str, size: u64) -> ListedObject {
-    ListedObject { name: name.to_owned(), size }
+fn listed(name: &str, size: u64, created: Duration) -> ListedObject {
+    let modified = UnixMillis(crate::world::WALL_ORIGIN_MS + created.as_millis() as i64);
+    ListedObject { name: name.to_owned(), size, modified: Some(modified) }
 }
 
 #[cfg(test)]

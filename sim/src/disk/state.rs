@@ -226,7 +226,7 @@ impl State {
     pub(super) fn list(&self, path: &Path) -> io::Result<Vec<DirectoryEntry>> {
         let entry = |(name, number): (Arc<OsStr>, InodeNumber)| {
             let Attributes { len, is_directory, .. } = self.files.attributes(number)?;
-            Ok(DirectoryEntry { name: name.to_string_lossy().into_owned(), len, is_directory })
+            Ok(DirectoryEntry { name: name.to_string_lossy().into_owned(), len, is_directory, modified: None })
         };
         self.files.list(self.find(path)?)?.into_iter().map(entry).collect()
     }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use seawall_proto::object_name::GENERATIONS;
 use seawall_proto::position::{Lineage, Position};
 
 /// Checks that none of a cluster's lineages belonged to another cluster before.
@@ -18,7 +19,7 @@ pub fn check_unique(own: &BTreeSet<Lineage>, others: &BTreeSet<Lineage>) -> Resu
 }
 
 /// Checks that the object `name`, which a cluster has created, replaced or deleted, belongs to one of its `own`
-/// lineages.
+/// lineages, or is a record.
 ///
 /// # Errors
 /// If it belongs to another one.
@@ -26,6 +27,7 @@ pub fn check_touched(name: &str, own: &BTreeSet<Lineage>) -> Result<(), String> 
     let lineage = name.split_once("/@").and_then(|(_, object)| object.split('/').next()?.parse::<Lineage>().ok());
     match lineage {
         Some(lineage) if own.contains(&lineage) => Ok(()),
+        None if name.contains(GENERATIONS) => Ok(()),
         _ => Err(format!("{name} was touched by a cluster that has only the lineages {own:?}")),
     }
 }

@@ -1,7 +1,6 @@
 //! A machine that takes a database over goes on with everything that the one before was promised.
 //!
-//! Source: ADR 28, "either the old one finds the fence, or its upload was there before the fence, and the new one reads
-//! it".
+//! Source: ADR 28, "either the old generation sees the new record, or the new one's listing sees the upload".
 
 use seawall_proto::checksum::Checksum;
 

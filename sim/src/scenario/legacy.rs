@@ -1,6 +1,7 @@
 //! What lost clusters have left at destinations that other clusters use too.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
@@ -10,12 +11,15 @@ use seawall_server::restore::When;
 
 use super::finale::Origin;
 use crate::application::source::Source;
+use crate::destination::{Bucket, Change, JournalEntry};
 use crate::oracles::own_lineages;
 use crate::random::Stream;
 use crate::stage::Stage;
 use crate::world;
 
-const LEFT_ALONE: &str = "clusters do not touch each other's lineages";
+const LEFT_ALONE: &str = "clusters do not touch each other's lineages until they expire";
+/// How long it may take from a listing to the first deletion.
+const UNDER_WAY: Duration = Duration::from_secs(2);
 
 /// The lineages of earlier clusters, most of which are lost.
 pub(super) struct Legacy {
@@ -57,12 +61,26 @@ impl Legacy {
         }
     }
 
-    /// The lineages of a database in the last two clusters.
-    pub(super) fn newest_two(&self, name: &DatabaseName) -> Option<[Lineage; 2]> {
-        Some(self.heads.get(name)?.last_chunk::<2>()?.map(|head| head.lineage))
+    /// Forgets the lineages that never started at some destination, because another cluster was faster there.
+    pub(super) fn forget_unstarted(&mut self, stage: &Stage) {
+        for (name, heads) in &mut self.heads {
+            let has_started = |head: &Position| {
+                let mut buckets = stage.cluster.buckets().iter();
+                buckets.all(|bucket| !journal_of(bucket, name, head.lineage).is_empty())
+            };
+            // The earlier ones had the destinations to themselves.
+            let last_two = heads.split_off(heads.len().saturating_sub(2));
+            heads.extend(last_two.into_iter().filter(has_started));
+        }
     }
 
-    /// Checks that a later cluster has not changed what the earlier ones left. Its first requests follow the `seen`
+    /// Whether every destination has a lineage: it has started there, and has not expired.
+    pub(super) fn is_whole(&self, stage: &Stage, name: &DatabaseName, lineage: Lineage) -> bool {
+        self.heads.get(name).is_some_and(|heads| heads.iter().any(|head| head.lineage == lineage))
+            && !stage.cluster.buckets().iter().any(|bucket| has_expired(bucket, name, lineage))
+    }
+
+    /// Checks that a later cluster has not changed what the earlier ones left, until it expired. Its first requests follow the `seen`
     /// journal entries of each destination.
     pub(super) async fn is_left_alone(&self, stage: &Stage, seen: &[usize]) {
         let world = world::current();
@@ -74,6 +92,7 @@ impl Legacy {
             for entry in bucket.journal_since(*seen) {
                 // Requests of an earlier cluster may still arrive.
                 if stage.cluster.nodes().iter().any(|node| node.machine == entry.by)
+                    && !is_expiry(bucket, &entry, stage.configuration.retention.age)
                     && let Err(error) = own_lineages::check_touched(&entry.name, &own)
                 {
                     return world.violate(LEFT_ALONE, format!("{}: {error}", bucket.name()));
@@ -90,13 +109,41 @@ impl Legacy {
             for source in host.application.sources() {
                 for head in self.heads.get(source.name()).into_iter().flatten() {
                     let bucket = world.draw(Stream::Oracles, |random| random.pick(&self.honest).copied());
-                    if let Some(bucket) = bucket {
+                    let is_kept =
+                        |index: &usize| !has_expired(&stage.cluster.buckets()[*index], source.name(), head.lineage);
+                    if let Some(bucket) = bucket.filter(is_kept) {
                         gives_back(stage, source, head, bucket).await;
                     }
                 }
             }
         }
     }
+}
+
+/// What has happened to the objects of a lineage.
+fn journal_of(bucket: &Bucket, name: &DatabaseName, lineage: Lineage) -> Vec<JournalEntry> {
+    let prefix = format!("{name}/@{lineage}/");
+    bucket.journal().into_iter().filter(|entry| entry.name.starts_with(&prefix)).collect()
+}
+
+/// Whether `entry` deletes an object of a lineage whose objects have all been there for `age`.
+fn is_expiry(bucket: &Bucket, entry: &JournalEntry, age: Duration) -> bool {
+    let Some((name, object)) = entry.name.split_once("/@") else { return false };
+    let (Ok(name), Some(Ok(lineage))) = (name.parse(), object.split('/').next().map(str::parse)) else { return false };
+    let journal = journal_of(bucket, &name, lineage);
+    // An upload that comes while the lineage is being deleted cannot be foreseen.
+    let began = journal.iter().find(|other| other.by == entry.by).map_or(entry.at, |first| first.at);
+    let is_young = |other: &JournalEntry| {
+        matches!(other.change, Change::Created { .. }) && other.at + UNDER_WAY < began && other.at + age > began
+    };
+    matches!(entry.change, Change::Deleted { .. }) && !journal.iter().any(is_young)
+}
+
+/// Whether a machine that has uploaded nothing of a lineage has begun to delete it.
+fn has_expired(bucket: &Bucket, name: &DatabaseName, lineage: Lineage) -> bool {
+    let (deletions, others): (Vec<_>, Vec<_>) =
+        journal_of(bucket, name, lineage).into_iter().partition(|entry| matches!(entry.change, Change::Deleted { .. }));
+    deletions.iter().any(|deletion| others.iter().all(|other| other.by != deletion.by))
 }
 
 /// Restores, from a destination, the newest state that an earlier cluster had of a database.

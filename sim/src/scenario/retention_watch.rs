@@ -129,7 +129,12 @@ impl RetentionWatch {
                 }
             }
         }
+        let own = if unexplained.is_empty() { BTreeMap::new() } else { super::legacy::databases(stage) };
         unexplained.retain(|(name, bucket, object)| {
+            // Earlier lineages expire as a whole, which `Legacy` checks.
+            if own.get(name).is_some_and(|view| !view.is_own(object.lineage)) {
+                return false;
+            }
             let floors = floors.get(&(name.clone(), bucket.clone(), object.lineage)).copied().unwrap_or_default();
             retention::check_deletion(object, &floors).is_err()
         });

@@ -1,9 +1,11 @@
 //! Two clusters that follow a lost one at the same time. Both have its databases and use its destinations.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::channel::oneshot;
 use seawall_host::time;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::Lineage;
@@ -24,6 +26,8 @@ use crate::world::{self, Machine};
 const KNOWN: Duration = Duration::from_secs(1);
 /// Each cluster reports the other within this time, which is enough for several verifications.
 const NOTICED: Duration = Duration::from_secs(120);
+
+const ONE_WRITER: &str = "only one cluster gets receipts for a database";
 
 /// A second cluster that continues the first one instead of the lost one.
 #[derive(Clone, Copy, Debug)]
@@ -80,19 +84,33 @@ pub(super) async fn live(
         host.application.stop().await;
     }
     // These now continue after the other has started, even if that one has not uploaded anything yet.
-    for stage in busy {
-        finale::takes_a_fresh_write(stage).await;
+    // Either may still take over in the first round. After that, the records have settled who has each database.
+    let mut promised = BTreeSet::new();
+    for round in 0..2 {
+        promised.clear();
+        for stage in busy {
+            finale::acknowledges_a_fresh_write(stage).await;
+            for name in promised_by(stage).await {
+                if !promised.insert(name.clone()) && round > 0 {
+                    world::current().violate(ONE_WRITER, format!("both clusters get receipts for `{name}`"));
+                }
+            }
+        }
     }
     for stage in &both {
         legacy.is_left_alone(stage, &seen).await;
         legacy.take(stage);
     }
+    legacy.forget_unstarted(&lost);
     legacy.is_there(&lost).await;
     let mut forked = Vec::new();
     for host in &lost.hosts {
         for source in host.application.sources() {
-            if let Some(newest) = legacy.newest_two(source.name()) {
-                is_forked(&lost, source, newest).await;
+            let lineage = |stage: &Arc<Stage>| Some(Lineage(legacy::databases(stage).get(source.name())?.head.lineage));
+            if let [Some(first), Some(second)] = both.each_ref().map(lineage)
+                && [first, second].iter().all(|it| legacy.is_whole(&lost, source.name(), *it))
+            {
+                is_forked(&lost, source, [first, second]).await;
                 forked.push(source.name());
             }
         }
@@ -100,6 +118,21 @@ pub(super) async fn live(
     for stage in &both {
         finale::within(NOTICED, || forked.iter().try_for_each(|name| has_noticed(stage, name))).await;
     }
+}
+
+/// Has a cluster upload all that it may. Returns the databases for which it then has the receipts of all destinations.
+async fn promised_by(stage: &Stage) -> Vec<DatabaseName> {
+    let leader = || stage.cluster.leader().map(|index| &stage.cluster.nodes()[index]);
+    let Some(leader) = finale::within(NOTICED, || leader().ok_or("no node leads".to_owned())).await else {
+        return Vec::new();
+    };
+    let Some(node) = leader.node() else { return Vec::new() };
+    let (answer, answered) = oneshot::channel();
+    world::current().spawn_on(leader.machine, async move {
+        let behind = node.upload_everything(NOTICED).await;
+        let _ = answer.send(node.replica().databases().into_iter().filter(|name| !behind.contains(name)).collect());
+    });
+    answered.await.unwrap_or_default()
 }
 
 /// Starts both clusters. The second has copies of the databases, from before the loss or from the first cluster's time.
@@ -179,6 +212,9 @@ fn copy_note(original: &Source, copy: &Source, outset: Outset) -> io::Result<()>
 fn has_noticed(stage: &Stage, name: &DatabaseName) -> Result<(), String> {
     let leader = stage.cluster.leader().and_then(|index| stage.cluster.nodes()[index].node()).ok_or("no node leads")?;
     let view = leader.replica().database(name).ok_or("a database has disappeared")?;
+    if leader.upload_error(name).is_some_and(|error| error.contains("took over")) {
+        return Ok(());
+    }
     for bucket in stage.cluster.buckets() {
         if !view.verifications.get(bucket.name()).is_some_and(|said| said.text.contains("another cluster")) {
             return Err(format!("a cluster has not noticed that another one uploads `{name}` to {}", bucket.name()));

@@ -1,5 +1,5 @@
 //! Machines that take over from one another, as containers with `seawall run` do: each is a cluster of one node with an
-//! agent and an application. The next one begins with an empty disk and restores the databases behind a fence, while
+//! agent and an application. The next one begins with an empty disk and takes the databases over, while
 //! the one before still writes, hangs, or is gone.
 
 use std::collections::BTreeSet;
@@ -14,6 +14,7 @@ use seawall_host::{disk, local, time};
 use seawall_proto::FILE_NOTE;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
+use seawall_proto::object_name::GENERATIONS;
 use seawall_proto::position::Position;
 use seawall_server::config::DiskConfig;
 use seawall_server::fanout::{FanoutOptions, Inherited, Successor};
@@ -43,6 +44,9 @@ const SHARE: f64 = 0.15;
 const LINGERS: f64 = 0.3;
 const LONG_OVERLAP: Duration = Duration::from_secs(30);
 
+/// How often a console is opened before a takeover, and how often a lifecycle rule has deleted all records.
+const CONSOLE: f64 = 0.5;
+const RECORDS_LOST: f64 = 0.4;
 /// How long a restore may take.
 const TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -92,7 +96,14 @@ pub async fn take_over(last: &Stage, directory: &TemporaryDirectory) {
     finale::takes_a_fresh_write(&machine).await;
     let mut inherited = Inheritance::new();
     for number in 0..successors {
-        (machine, inherited) = match replace(&machine, &inherited, number + 2, directory).await {
+        let (has_console, loses_records) =
+            world.draw(Stream::Faults, |random| (random.chance(CONSOLE), random.chance(RECORDS_LOST)));
+        if has_console && let Err(error) = open_console(&machine, number, directory).await {
+            return world.violate(GOES_ON, error);
+        }
+        // Until a machine has started, only its record says that it has taken over.
+        let loses_records = loses_records && (number == 0 || has_console);
+        (machine, inherited) = match replace(&machine, &inherited, (number + 2, loses_records), directory).await {
             Ok(next) => next,
             Err(error) => return world.violate(GOES_ON, error),
         };
@@ -105,17 +116,17 @@ pub async fn take_over(last: &Stage, directory: &TemporaryDirectory) {
     health_watch::turns_green(&machine).await;
 }
 
-/// One node without faults, which sets fences. Everything else is as in the run before.
+/// A single machine without faults. Everything else is as in the run before.
 fn configuration(last: &Configuration) -> Configuration {
-    let fanout = FanoutOptions { fences: true, ..last.sizes.fanout.clone() };
+    let fanout = FanoutOptions { place: 1, ..last.sizes.fanout.clone() };
     Configuration {
+        sizes: NodeSizes { fanout, ..last.sizes.clone() },
         nodes: 1,
         hosts: 1,
         crowd: Vec::new(),
         retention: Retention::default(),
         unconditional: vec![false; last.windows.len()],
         families: BTreeSet::new(),
-        sizes: NodeSizes { fanout, ..last.sizes.clone() },
         disk: DiskConfig { budget: None, reserve: Some(4 << 20), destination_share: 25 },
         ..last.clone()
     }
@@ -139,7 +150,7 @@ fn begin(stage: &Stage) {
 async fn replace(
     old: &Arc<Stage>,
     began_with: &Inheritance,
-    number: u64,
+    (number, loses_records): (u64, bool),
     directory: &TemporaryDirectory,
 ) -> Result<(Arc<Stage>, Inheritance), String> {
     let world = world::current();
@@ -165,6 +176,10 @@ async fn replace(
     let new = new.map_err(|error| error.to_string())?;
     new.cluster.launch(0);
     finale::heals(&new).await;
+    if loses_records {
+        old.fault_counts.note("records-lost", String::new);
+        old.cluster.buckets().iter().for_each(|bucket| bucket.expire(GENERATIONS));
+    }
     let mut inherited = Vec::new();
     for (before, after) in old.hosts.iter().zip(&new.hosts) {
         for (source, replacement) in before.application.sources().iter().zip(after.application.sources()) {
@@ -195,6 +210,39 @@ async fn replace(
     }
     leave(old).await;
     Ok((new, inherited))
+}
+
+/// Another machine restores the databases of `running`, changes nothing, and gives them back. Then `running` must get
+/// receipts again, with nobody's help.
+async fn open_console(running: &Arc<Stage>, number: u64, directory: &TemporaryDirectory) -> Result<(), String> {
+    running.fault_counts.note("console-opened", String::new);
+    let console = set_up_again(running, &format!("console-{number}"), |host| {
+        let machine = world::current().add_machine(&format!("application-of-console-{number}"));
+        Ok(Arc::new(host.application.replacement(machine, directory)?))
+    });
+    let console = console.map_err(|error| error.to_string())?;
+    // Only a machine that has started is sure to get the databases back.
+    finale::takes_a_fresh_write(running).await;
+    console.cluster.launch(0);
+    finale::heals(&console).await;
+    for source in console.hosts.iter().flat_map(|host| host.application.sources()) {
+        inherit(&console, source).await?;
+    }
+    time::sleep(
+        world::current().draw(Stream::Faults, |random| random.duration(Duration::ZERO..Duration::from_secs(5))),
+    )
+    .await;
+    let node = &console.cluster.nodes()[0];
+    let successor = node.node().ok_or("the console's node does not run")?.successor();
+    let (answer, answered) = oneshot::channel();
+    world::current().spawn_on(node.machine, async move {
+        successor.give_back().await;
+        let _ = answer.send(());
+    });
+    answered.await.map_err(|_| "the console's machine died".to_owned())?;
+    leave(&console).await;
+    finale::takes_a_fresh_write(running).await;
+    Ok(())
 }
 
 /// Nothing runs on a machine any more, and its disk is gone.

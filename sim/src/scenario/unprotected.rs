@@ -200,6 +200,7 @@ async fn many_files(stage: &Stage, mut watch: HealthWatch, directory: &Temporary
             credentials: None,
             placement: Placement::Apart,
             trusts_restores: false,
+            is_forced: false,
         });
     }
     let _writing = keep_writing(stage, Case::ManyFiles);

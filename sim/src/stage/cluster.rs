@@ -11,7 +11,7 @@ use seawall_host::net::Address;
 use seawall_host::{process, task, time};
 use seawall_proto::object_name::recovery_mark_name;
 use seawall_replica::consensus::{ConfiguredNode, ConsensusOptions, StartError, Survivor, Taken};
-use seawall_server::config::{AlertsConfig, MemberConfig, NodeConfig};
+use seawall_server::config::{AlertsConfig, MemberConfig, NodeConfig, Takeover};
 use seawall_server::node::{Node, NodeParts};
 use seawall_server::security::NodeSecurity;
 use tokio::sync::{Notify, oneshot};
@@ -304,6 +304,7 @@ impl Cluster {
             cluster_name: NAME.to_owned(),
             members: members.chain(strangers.take(absent)).collect(),
             follows_lists: absent > 0,
+            takeover: Some(Takeover::Auto),
             witness: self.is_witness(index),
             disk: self.configuration.disk.clone(),
             destinations: Vec::new(),

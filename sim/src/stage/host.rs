@@ -91,6 +91,7 @@ impl Host {
             credentials: None,
             placement: Placement::Apart,
             trusts_restores: false,
+            is_forced: false,
         };
         let sources = self.application.sources().to_vec();
         // The handles of the previous agent are no longer valid.

@@ -66,6 +66,7 @@ impl Stage {
             credentials: None,
             placement: Placement::Apart,
             trusts_restores: false,
+            is_forced: false,
         });
     }
 

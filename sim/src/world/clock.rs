@@ -7,7 +7,7 @@ use std::time::Duration;
 const ORIGIN: u64 = 86_400_000_000_000;
 
 /// Wall clocks start at 2026-01-01T00:00:00Z, in milliseconds.
-const WALL_ORIGIN_MS: i64 = 1_767_225_600_000;
+pub(crate) const WALL_ORIGIN_MS: i64 = 1_767_225_600_000;
 
 /// The clocks of one machine. Times are nanoseconds of virtual time since the world began.
 #[derive(Clone, Copy, Debug)]

@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
+pub(crate) use clock::WALL_ORIGIN_MS;
 pub use machine::Machine;
 pub use network::{NetworkFaults, SimNetwork};
 pub use state::Death;

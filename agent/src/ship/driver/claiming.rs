@@ -33,6 +33,7 @@ impl Driver {
             agent_id: self.config.agent_id,
             agent_label: self.config.label.clone(),
             take_over: self.take_over,
+            is_forced: self.take_over && self.config.is_forced,
             ..file.claim()
         };
         request.is_restored_as_newest &= !self.config.trusts_restores;

@@ -16,6 +16,7 @@ use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload};
 use seawall_host::time;
+use seawall_host::time::UnixMillis;
 use tokio::sync::OnceCell;
 
 use super::kind::Kind;
@@ -167,7 +168,7 @@ impl RemoteStore for AzureStore {
             let path = self.path("list", prefix)?;
             let asked = self.store().await?.library.head(&path);
             match self.in_time("list", prefix, 0, asked).await? {
-                Ok(object) => objects.push(ListedObject { name: prefix.to_owned(), size: object.size }),
+                Ok(object) => objects.push(listed(prefix, &object)),
                 Err(object_store::Error::NotFound { .. }) => {}
                 Err(error) => return Err(self.failed("list", prefix, &error)),
             }
@@ -178,7 +179,7 @@ impl RemoteStore for AzureStore {
             self.in_time("list", prefix, 0, asked).await?.map_err(|error| self.failed("list", prefix, &error))?;
         objects.extend(page.result.objects.into_iter().filter_map(|object| {
             let name = object.location.as_ref().strip_prefix(&self.options.prefix)?;
-            name.starts_with(prefix).then(|| ListedObject { name: name.to_owned(), size: object.size })
+            name.starts_with(prefix).then(|| listed(name, &object))
         }));
         Ok(Page { objects, next: page.page_token })
     }
@@ -189,4 +190,9 @@ impl RemoteStore for AzureStore {
         let answered = self.in_time("delete", name, 0, asked).await?;
         answered.map_err(|answer| answer.describe(&self.options, "delete", name))
     }
+}
+
+fn listed(name: &str, object: &object_store::ObjectMeta) -> ListedObject {
+    let modified = Some(UnixMillis(object.last_modified.timestamp_millis()));
+    ListedObject { name: name.to_owned(), size: object.size, modified }
 }

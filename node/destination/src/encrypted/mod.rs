@@ -106,7 +106,7 @@ impl EncryptedDestination {
 
     /// An object as readers see it.
     fn shown(&self, object: ListedObject) -> Option<Shown> {
-        let size = content_size(object.size);
+        let (size, modified) = (content_size(object.size), object.modified);
         match self.names.read(&object.name) {
             Stored::Digest => None,
             Stored::Plain => {
@@ -114,11 +114,11 @@ impl EncryptedDestination {
                 Some(Shown { object, encrypted: false, foreign: None })
             }
             Stored::Encrypted(name) => {
-                Some(Shown { object: ListedObject { name, size }, encrypted: true, foreign: None })
+                Some(Shown { object: ListedObject { name, size, modified }, encrypted: true, foreign: None })
             }
             Stored::Foreign(name, history) => {
                 let foreign = Some((history, object.name));
-                Some(Shown { object: ListedObject { name, size }, encrypted: true, foreign })
+                Some(Shown { object: ListedObject { name, size, modified }, encrypted: true, foreign })
             }
         }
     }
@@ -286,6 +286,10 @@ impl Destination for EncryptedDestination {
 
     fn encryption(&self) -> Option<&EncryptedDestination> {
         self.recipients.is_some().then_some(self)
+    }
+
+    fn as_stored(&self) -> Option<&dyn Destination> {
+        Some(&*self.inner)
     }
 
     async fn delete(&self, name: &str) -> Result<(), DestinationError> {

@@ -12,7 +12,7 @@ use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::handover::Handover;
 use seawall_proto::hash_list::HashListName;
-use seawall_proto::object_name::{RECOVERY_MARKS, lineage_of_origin, number_of_fence};
+use seawall_proto::object_name::{RECOVERY_MARKS, lineage_of_origin, number_of_record};
 use seawall_proto::position::Lineage;
 
 const ENCRYPTED: &str = ".age";
@@ -67,10 +67,10 @@ fn below(name: &str) -> &str {
     name.find("/@").map_or("", |slash| &name[slash + 1..])
 }
 
-/// Whether an object is a fence or a recovery mark. These are never encrypted: clusters without an identity must be
+/// Whether an object is the record of a generation, or a recovery mark. These are never encrypted: clusters without an identity must be
 /// able to read each other's.
 pub(super) fn is_public(name: &str) -> bool {
-    number_of_fence(below(name)).is_some() || name.starts_with(RECOVERY_MARKS) && !name.contains('/')
+    number_of_record(below(name)).is_some() || name.starts_with(RECOVERY_MARKS) && !name.contains('/')
 }
 
 /// Whether the key of its names opens an object, because a cluster needs it to continue a history.

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use http::header::RANGE;
 use reqwest::Method;
+use seawall_host::time::UnixMillis;
 use serde::Deserialize;
 use tokio::sync::OnceCell;
 
@@ -65,6 +66,8 @@ struct Item {
     /// A number, which may be written as a string.
     #[serde(default)]
     size: serde_json::Value,
+    /// RFC 3339, in UTC.
+    updated: Option<String>,
 }
 
 impl GoogleStore {
@@ -154,7 +157,7 @@ impl RemoteStore for GoogleStore {
         url.query_pairs_mut()
             .append_pair("prefix", &self.key(prefix))
             .append_pair("maxResults", "1000")
-            .append_pair("fields", "items(name,size),nextPageToken")
+            .append_pair("fields", "items(name,size,updated),nextPageToken")
             .extend_pairs(token.map(|token| ("pageToken", token)));
         let listing = async {
             let response = client.ask(Method::GET, url, 0, |request| request).await?;
@@ -168,6 +171,7 @@ impl RemoteStore for GoogleStore {
             Some(ListedObject {
                 name,
                 size: item.size.as_u64().or_else(|| item.size.as_str()?.parse().ok()).unwrap_or(0),
+                modified: item.updated.as_deref().and_then(|time| UnixMillis::of(humantime::parse_rfc3339(time).ok()?)),
             })
         };
         let next = listing.next_page_token.filter(|token| !token.is_empty());

@@ -18,6 +18,7 @@ use aws_sdk_s3::operation::put_object::PutObjectError;
 use aws_sdk_s3::types::{Object, ServerSideEncryption, StorageClass};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use seawall_host::time::UnixMillis;
 use tokio::sync::OnceCell;
 
 use super::kind::Kind;
@@ -229,7 +230,8 @@ impl RemoteStore for S3Store {
         let listed = |object: &Object| {
             let name = object.key()?.strip_prefix(&self.options.prefix)?.to_owned();
             let size = object.size().and_then(|size| u64::try_from(size).ok()).unwrap_or(0);
-            Some(ListedObject { name, size })
+            let modified = object.last_modified().and_then(|time| time.to_millis().ok()).map(UnixMillis);
+            Some(ListedObject { name, size, modified })
         };
         let next = page.next_continuation_token().filter(|_| page.is_truncated() == Some(true)).map(str::to_owned);
         Ok(Page { objects: page.contents().iter().filter_map(listed).collect(), next })

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use russh_sftp::client::error::Error as SftpError;
 use russh_sftp::protocol::{File, StatusCode};
+use seawall_host::time::UnixMillis;
 
 use super::super::{DestinationError, ListedObject};
 use super::session::Session;
@@ -28,7 +29,8 @@ impl SftpDestination {
                             pending.push(name);
                         }
                     } else if name.starts_with(prefix) && !is_temporary(&entry.filename) {
-                        found.push(ListedObject { name, size: entry.attrs.len() });
+                        let modified = entry.attrs.mtime.map(|seconds| UnixMillis(i64::from(seconds) * 1000));
+                        found.push(ListedObject { name, size: entry.attrs.len(), modified });
                     }
                 }
             }

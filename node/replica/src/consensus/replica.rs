@@ -107,6 +107,7 @@ impl Replica {
             head: database.head.clone(),
             is_arriving: database.open.is_some(),
             epoch: database.epoch,
+            forced_in: database.forced_in,
             agent_id: database.agent_id,
             agent_label: database.agent_label.clone(),
             claimed_at: database.claimed_at,

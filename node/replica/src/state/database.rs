@@ -25,6 +25,8 @@ pub struct DatabaseState {
     pub head: v1::Head,
     /// The writer's fencing token.
     pub epoch: Epoch,
+    /// The epoch of the last claim with `--take-over`; 0 if there was none.
+    pub forced_in: Epoch,
     /// The agent that claimed it last; 0 once that agent has stopped cleanly.
     pub agent_id: u64,
     /// The label of that agent, for people.
@@ -70,11 +72,13 @@ impl DatabaseState {
                 time_ms: Lineage(lineage).began_ms(),
                 reason: "the cluster did not know the database".to_owned(),
                 copy: claim.file.map_or(0, |file| file.copy),
+                is_chosen: claim.is_chosen,
                 ..v1::Origin::default()
             },
             ages: Ages::default(),
             name_key: None,
             epoch: Epoch(0),
+            forced_in: Epoch(0),
             agent_id: 0,
             agent_label: String::new(),
             file: None,
@@ -90,6 +94,9 @@ impl DatabaseState {
     /// Grants the database to an agent. The epoch grows, so that appends of older claims are refused from now on.
     pub(super) fn claim(&mut self, command: &v1::ClaimCommand, index: u64) -> Applied {
         self.epoch = Epoch(self.epoch.0 + 1);
+        if command.is_forced {
+            self.forced_in = self.epoch;
+        }
         self.agent_id = command.agent_id;
         self.agent_label = shorten(&command.agent_label, MAX_LABEL_BYTES).to_owned();
         self.displaced_copy = command.displaced_copy;
@@ -262,6 +269,7 @@ impl DatabaseState {
             }
             known.detached = (known.detached && news.watermark <= known.watermark) || news.detached;
             known.ahead = news.ahead.or(known.ahead).filter(|_| known.detached);
+            known.held = news.held.or(known.held);
             known.watermark = known.watermark.max(news.watermark);
             known.newest_ms = known.newest_ms.max(news.newest_ms);
             if known.oldest_ms == 0 {

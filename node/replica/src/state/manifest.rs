@@ -57,6 +57,7 @@ impl ClusterState {
             let database = DatabaseState {
                 head: manifest.head.ok_or_else(|| ManifestError::NoHead(name.clone()))?,
                 epoch: Epoch(manifest.epoch),
+                forced_in: Epoch(manifest.forced_in),
                 agent_id: manifest.agent_id,
                 agent_label: manifest.agent_label,
                 claimed_at: manifest.claimed_at,
@@ -93,6 +94,7 @@ impl DatabaseState {
             name: name.to_string(),
             head: Some(self.head.clone()),
             epoch: self.epoch.0,
+            forced_in: self.forced_in.0,
             agent_id: self.agent_id,
             agent_label: self.agent_label.clone(),
             claimed_at: self.claimed_at,

@@ -18,6 +18,8 @@ pub struct DatabaseView {
     pub is_arriving: bool,
     /// The current epoch.
     pub epoch: Epoch,
+    /// The epoch of the last claim with `--take-over`; 0 if there was none.
+    pub forced_in: Epoch,
     /// The agent that claimed it last; 0 once that agent has stopped cleanly.
     pub agent_id: u64,
     /// The label of that agent, for people.

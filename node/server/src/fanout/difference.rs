@@ -4,13 +4,16 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
+use seawall_destination::Retention;
 use seawall_destination::{
     ByteStream, Creation, Destination, DestinationError, EncryptedDestination, NamedDestination,
 };
 use seawall_host::task;
+use seawall_host::time::UnixMillis;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::hash_list::{HashListName, hash_lists, read_hashes};
@@ -21,8 +24,10 @@ use seawall_proto::v1;
 use seawall_replica::state::SegmentRecord;
 
 use super::CommittedLog;
+use super::earlier::expired_lineages;
 use super::merge::create;
 use super::page_hashes::MIN_DATABASE_BYTES;
+use super::retention::after;
 use super::upload::{UploadError, Uploaded, count, prove};
 use super::uploader_context::UploaderContext;
 use super::visible::Visible;
@@ -36,10 +41,18 @@ const MAX_LINEAGES: usize = 10;
 /// Nor should it read more than this many times what the whole copy has.
 const MAX_BYTES_FACTOR: u64 = 3;
 
+/// A state that a difference may continue.
+#[derive(Clone, Copy)]
+struct Base {
+    state: Position,
+    /// When the whole copy was stored that a restore of it begins with, if the store says so.
+    copied: Option<UnixMillis>,
+}
+
 /// What an earlier cluster left that helps to upload less.
 enum Found {
     /// A state, with the hashes of its pages; without them, its content is the same.
-    State(Position, Option<Vec<Checksum>>),
+    State(Base, Option<Vec<Checksum>>),
     /// The database's history, but nothing that helps, for this reason.
     Useless(&'static str),
     /// No history of this database.
@@ -67,11 +80,11 @@ pub(super) async fn upload_difference(
         tracing::info!("uploading all of {database} to {url}, although it has a history there: {cause}");
         Ok(None)
     };
-    let (state, hashes) = match find(context, &view.origin, (copy, most)).await? {
+    let (Base { state, copied }, hashes) = match find(context, &view.origin, (copy, most)).await? {
         Found::State(..) if verification.interval.is_none() => {
             return whole("with `verify-interval: 0s`, nobody checks it");
         }
-        Found::State(state, hashes) => (state, hashes),
+        Found::State(base, hashes) => (base, hashes),
         Found::Useless(cause) => return whole(cause),
         Found::Nothing => return Ok(None),
     };
@@ -98,7 +111,7 @@ pub(super) async fn upload_difference(
     }
     let bytes = *counted.lock();
     tracing::info!("continuing the history of {database} at {url} after {state}: uploaded {bytes} bytes that differ");
-    Ok(Some(Uploaded { bytes }))
+    Ok(Some(Uploaded { bytes, copied }))
 }
 
 /// Looks for a state from which a restore can continue, without reading more than `most` bytes before the `copy`.
@@ -119,15 +132,26 @@ async fn find(
     if origin.parent.and_then(|parent| origins.get(&Lineage(parent.lineage))).is_some_and(|it| !has_all(it)) {
         return Ok(Found::Useless("it is encrypted for other recipients"));
     }
-    // A database of that name may have been removed, and its objects are still being deleted.
-    let removed = context.log.removed().into_iter().filter(|it| it.name == *database && it.at_destinations);
-    let removed: Vec<Lineage> = removed.map(|it| it.lineage).collect();
-    let may_build_on = |lineage: &Lineage| !removed.contains(lineage) && origins.get(lineage).is_none_or(has_all);
+    if context.log.removed().iter().any(|it| it.name == *database && it.at_destinations) {
+        return Ok(Found::Useless("it is being deleted, because the database was removed"));
+    }
+    let NamedDestination { windows, retention, .. } = &context.limits.destination;
+    let (listed, now) =
+        (place.list(&format!("{database}/@")).await?, context.log.cluster_time().unwrap_or_else(UnixMillis::now));
+    // The previous owner may be deleting these, or may be about to.
+    let doomed =
+        expired_lineages(&listed, copy.lineage, &Retention { grace: Duration::ZERO, ..retention.clone() }, now);
+    let may_build_on = |lineage: &Lineage| !doomed.contains(lineage) && origins.get(lineage).is_none_or(has_all);
     let objects: Vec<_> = listing.objects.iter().filter(|object| may_build_on(&object.name.lineage)).cloned().collect();
     let chains = Chains::new(&objects, |_| true);
-    let is_usable = |state: &Position| {
-        let plan = chains.plan(state.lineage, None, Goal::Exactly(state.txid));
-        plan.is_ok_and(|plan| lineages_in(&plan, &objects) < MAX_LINEAGES && plan.bytes(&objects) <= most)
+    let usable = |state: Position| {
+        let plan = chains.plan(state.lineage, None, Goal::Exactly(state.txid)).ok()?;
+        let path = format!("{database}/{}", objects[plan.steps.first()?.object].name);
+        let copied = listed.iter().find(|object| object.name == path)?.modified;
+        // Lifecycle rules rely on a whole copy in each `snapshot-interval`, whichever container uploads it.
+        let is_recent = copied.is_none_or(|copied| after(copied, windows.snapshot_interval) > now);
+        let is_quick = lineages_in(&plan, &objects) < MAX_LINEAGES && plan.bytes(&objects) <= most;
+        (is_recent && is_quick).then_some(Base { state, copied })
     };
     let others = || objects.iter().map(|object| object.name).filter(|name| name.lineage != copy.lineage);
 
@@ -139,8 +163,8 @@ async fn find(
     let ends = others().map(|name| Position { lineage: name.lineage, txid: name.last, checksum: name.checksum_after });
     let same = noted.into_iter().filter(|noted| noted.txid > Txid::NONE).chain(ends);
     let same = same.filter(|state| state.checksum == copy.checksum_after && state.lineage != copy.lineage);
-    if let Some(state) = same.filter(&is_usable).max_by_key(|state| (state.lineage, state.txid)) {
-        return Ok(Found::State(state, None));
+    if let Some(base) = same.filter_map(&usable).max_by_key(|base| (base.state.lineage, base.state.txid)) {
+        return Ok(Found::State(base, None));
     }
 
     let Some(newest) = others().map(|name| name.lineage).max() else { return Ok(Found::Nothing) };
@@ -161,23 +185,23 @@ async fn find(
         let lists = place.list(&prefix).await?.into_iter().filter(|object| object.size <= copy.bytes);
         let lists = lists.filter_map(|object| {
             let name: HashListName = object.name.strip_prefix(database.as_str())?.strip_prefix('/')?.parse().ok()?;
-            (name.page_size == copy.page_size && is_usable(&name.state)).then_some(name)
+            Some((name, usable(name.state).filter(|_| name.page_size == copy.page_size)?))
         });
-        if let Some(list) = lists.max_by_key(|list| list.state.txid) {
-            return with_hashes(place, database, list).await;
+        if let Some(found) = lists.max_by_key(|(list, _)| list.state.txid) {
+            return with_hashes(place, database, found).await;
         }
     }
-    Ok(Found::Useless("it has no page hashes of a state that can be restored quickly"))
+    Ok(Found::Useless("it has no page hashes of a recent state that can be restored quickly"))
 }
 
 /// The state of a `list`, with its hashes.
 async fn with_hashes(
     place: &dyn Destination,
     database: &DatabaseName,
-    list: HashListName,
+    (list, base): (HashListName, Base),
 ) -> Result<Found, DestinationError> {
     match read(place, &format!("{database}/{list}")).await {
-        Ok(hashes) if sum(&hashes) == list.state.checksum => Ok(Found::State(list.state, Some(hashes))),
+        Ok(hashes) if sum(&hashes) == list.state.checksum => Ok(Found::State(base, Some(hashes))),
         // A damaged list cannot be decrypted.
         Ok(_) | Err(DestinationError::Refused { .. }) => Ok(Found::Useless("its page hashes are damaged")),
         Err(error) => Err(error),

@@ -24,8 +24,6 @@ pub(super) struct Merge {
     pub(super) after: Position,
     /// It leads to this txid or a later one.
     pub(super) at_least: Txid,
-    /// The cluster's fence there.
-    pub(super) fence: Option<u64>,
 }
 
 /// The content of an object, read from the image.
@@ -38,7 +36,7 @@ enum Content {
 
 /// Uploads the object. Returns the state that it leads to, and its length in bytes.
 pub(super) async fn upload_merged(context: &UploaderContext, merge: Merge) -> Result<(Position, u64), UploadError> {
-    let Merge { level, after, at_least, fence } = merge;
+    let Merge { level, after, at_least } = merge;
     let limits = &context.limits;
     let database = &context.target.database;
     // Wait before taking a turn, so that an image that is behind, perhaps for long, does not block other databases.
@@ -74,7 +72,6 @@ pub(super) async fn upload_merged(context: &UploaderContext, merge: Merge) -> Re
         Creation::AlreadyExists if mutant("existing-object-not-read-back") => {}
         Creation::AlreadyExists => upload::prove(destination, &path, name, Some(after.checksum)).await?,
     }
-    context.check_fence(fence, position.lineage).await?;
     let bytes = *counted.lock();
     context.target.metrics.uploaded(level, bytes);
     Ok((position, bytes))

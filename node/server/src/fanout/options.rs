@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use seawall_history::{Generation, Takeover};
 use seawall_host::backoff::Backoff;
+use seawall_proto::position::Epoch;
 
 /// Options that apply to all destinations. The destinations have options of their own, too.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,15 +28,25 @@ pub struct FanoutOptions {
     pub retry_first: Duration,
     /// … up to this long.
     pub retry_most: Duration,
-    /// Tell the cluster that wrote a database to a destination before that this one has taken over, and notice when
-    /// another one does.
-    pub fences: bool,
-    /// Where the cluster's only node runs: its fences tell it from a copy of its data directory that runs elsewhere. 0
-    /// for a cluster of several nodes.
+    /// Whether another cluster may take a database over from this one.
+    pub takeover: Takeover,
+    /// Where a single machine runs: its records tell it from a copy of its data directory that runs elsewhere. 0 for
+    /// other clusters.
     pub place: u64,
 }
 
 impl FanoutOptions {
+    /// Whether this is a single machine.
+    pub(super) const fn is_single_machine(&self) -> bool {
+        self.place != 0
+    }
+
+    /// The generation of the `cluster` with these options, for a database that was last `forced_in` this epoch.
+    pub(super) fn generation(&self, cluster: &[u8], forced_in: Epoch) -> Generation {
+        let cluster = cluster.try_into().unwrap_or_default();
+        Generation { cluster, place: self.place, takeover: self.takeover, forced_in }
+    }
+
     /// The waits after failures.
     pub(super) fn backoff(&self) -> Backoff {
         Backoff::new(self.retry_first, self.retry_most)
@@ -53,7 +65,7 @@ impl Default for FanoutOptions {
             progress_interval: Duration::from_secs(1),
             retry_first: Duration::from_secs(1),
             retry_most: Duration::from_secs(60),
-            fences: false,
+            takeover: Takeover::Auto,
             place: 0,
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use seawall_destination::{Creation, Destination, DestinationError, NamedDestination, Sealed, missing_above};
+use seawall_destination::{Creation, Destination, DestinationError, NamedDestination, Sealed};
 use seawall_host::probe::mutant;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
@@ -15,15 +15,13 @@ use seawall_proto::v1::command::Command;
 use seawall_replica::state::DatabaseView;
 
 use super::copy_status::last_shared_state;
-use super::fence::{FenceStatus, ensure_fence, fence_of};
 use super::handovers::RecordedCopy;
 use super::name_key::agree_on_key;
 use super::upload::{UploadError, unpaced};
-use super::{CommittedLog, FanoutOptions, page_hashes};
+use super::{CommittedLog, page_hashes};
 use crate::restore::plan::{Goal, plan};
 use crate::restore::{
-    DestinationSource, NoSummary, SourceObject, leads_nowhere, list_names, list_segments, origin_of, show_beginner,
-    summary,
+    DestinationSource, NoSummary, SourceObject, list_names, list_segments, origin_of, show_beginner, summary,
 };
 
 /// How many objects to read in search of a state that the cluster does not know.
@@ -32,10 +30,11 @@ const READ_AT_MOST: usize = 10;
 /// What a destination has of a database before this leader uploads anything.
 #[derive(Default)]
 pub(super) struct Introduction {
-    /// The cluster's standing there, if it uses fences.
-    pub(super) fence_status: Option<FenceStatus>,
-    /// Nothing there leads to what the cluster has uploaded: somebody deleted it, or this is another place.
+    /// The objects there do not lead to what the cluster has uploaded: somebody deleted some, or this is an old copy of
+    /// the place.
     pub(super) is_useless: bool,
+    /// Whether other lineages are there.
+    pub(super) has_earlier: bool,
     /// The size of the database, in bytes, when its page hashes were last uploaded; 0 if they never were.
     pub(super) hashed_bytes: u64,
     /// The copy of the database that the cluster follows, as far as the destination knows.
@@ -48,8 +47,7 @@ pub(super) struct Introduction {
 /// lineage that the cluster does not know, the cluster has lost its newest state. The cluster then continues after
 /// those transactions, and uploads the next changes as one object.
 ///
-/// If the cluster uses fences, it also looks at its standing there. If that is [`FenceStatus::Moved`], nothing else was
-/// done yet: call this again once the uploads that a copy may have begun have ended.
+/// `record` is the number of the record that the cluster holds there.
 ///
 /// # Errors
 /// [`UploadError::RolledBack`] if the cluster has lost its newest state, or the destination's.
@@ -57,29 +55,11 @@ pub(super) async fn record_origin(
     log: &Arc<dyn CommittedLog>,
     named: &NamedDestination,
     database: &DatabaseName,
-    options: &FanoutOptions,
+    record: u64,
 ) -> Result<Introduction, UploadError> {
     let Some(view) = log.database(database) else { return Ok(Introduction::default()) };
     let lineage = Lineage(view.head.lineage);
     let destination = &*named.destination;
-    // An earlier cluster may have used a directory that is not mounted now.
-    let is_continued = |name: &DatabaseName| log.database(name).is_some_and(|view| view.origin.parent.is_some());
-    if let Some(cause) = missing_above(destination.url()).await
-        && log.databases().iter().any(is_continued)
-    {
-        let (destination, action) = (destination.url().to_owned(), format!("upload {database}"));
-        return Err(DestinationError::Unavailable { destination, action, cause }.into());
-    }
-    let fence_status = if options.fences {
-        let own = fence_of(destination, (log.cluster_uuid(), options.place), &view.agent_label);
-        let is_restored = view.origin.parent.is_some_and(|parent| parent.fenced);
-        Some(ensure_fence(destination, database, (lineage, is_restored), &own).await?)
-    } else {
-        None
-    };
-    if matches!(fence_status, Some(FenceStatus::Moved(_))) {
-        return Ok(Introduction { fence_status, ..Introduction::default() });
-    }
     if destination.encryption().is_some() {
         agree_on_key(&**log, database, None).await.map_err(|error| UploadError::Log(std::io::Error::other(error)))?;
     }
@@ -89,7 +69,8 @@ pub(super) async fn record_origin(
     let listed = names.iter().filter_map(|(name, size)| Some((name.parse().ok()?, *size)));
     let listed: Vec<(ObjectName, u64)> = listed.collect();
     let known = view.destinations.get(&named.name).filter(|known| known.lineage == lineage.0);
-    let is_useless = known.is_some_and(|known| known.watermark > 0) && leads_nowhere(&listed, lineage);
+    let is_useless =
+        known.is_some_and(|known| known.watermark > 0 && !reaches(&listed, lineage, Txid(known.watermark)));
     let (own, others): (Vec<_>, Vec<_>) = listed.into_iter().partition(|(name, _)| name.lineage == lineage);
     let is_new = own.is_empty();
     // The next object for a detached destination spans whatever it has before the head.
@@ -116,8 +97,7 @@ pub(super) async fn record_origin(
         });
     }
     let others: Vec<ObjectName> = others.into_iter().map(|(name, _)| name).collect();
-    let fence = fence_status.as_ref().map_or(0, FenceStatus::own);
-    let mut origin = v1::Origin { fence, ..origin_among(&**log, destination, database, &view, &others) };
+    let mut origin = v1::Origin { record, ..origin_among(&**log, destination, database, &view, &others) };
     // If an earlier leader has stored it, it stays as it is.
     if !names.iter().any(|(name, _)| *name == origin_name(lineage)) {
         origin = with_true_parent(&**log, named, database, &view, origin).await?;
@@ -126,7 +106,7 @@ pub(super) async fn record_origin(
         warn_of_namesake(destination, database, &others, &view.origin).await;
     }
     store_origin(destination, database, lineage, &origin).await?;
-    Ok(Introduction { fence_status, is_useless, hashed_bytes, copy })
+    Ok(Introduction { is_useless, has_earlier: !others.is_empty(), hashed_bytes, copy })
 }
 
 /// The origin of the database's lineage, for a `destination` that has these objects of `others`.
@@ -311,10 +291,14 @@ pub(super) async fn leads_to(
     database: &DatabaseName,
     state: Position,
 ) -> Result<bool, UploadError> {
-    let origin = Arc::from(destination.url());
-    let listed = list_segments(destination, database).await?.into_iter();
-    let objects: Vec<SourceObject> = listed.map(|(name, size)| SourceObject::listed(&origin, name, size)).collect();
-    Ok(plan(&objects, |_| true, state.lineage, None, Goal::Exactly(state.txid)).is_ok())
+    Ok(reaches(&list_segments(destination, database).await?, state.lineage, state.txid))
+}
+
+/// Whether the objects with these names and sizes lead to `txid` of `lineage`.
+fn reaches(listed: &[(ObjectName, u64)], lineage: Lineage, txid: Txid) -> bool {
+    let here = Arc::from("");
+    let objects: Vec<_> = listed.iter().map(|(name, size)| SourceObject::listed(&here, *name, *size)).collect();
+    plan(&objects, |_| true, lineage, None, Goal::Exactly(txid)).is_ok()
 }
 
 #[cfg(test)]

@@ -1,15 +1,12 @@
 //! Keeps the hashes of a database's pages at a destination, so that another cluster can find out which pages differ from
 //! its own, and continue there by uploading only these.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use seawall_destination::Deletion;
-use seawall_host::task::{OwnedTask, spawn_owned};
 use seawall_host::time;
 use seawall_proto::hash_list::{HASH_BYTES, HashListName, hash_lists};
 use seawall_proto::position::{Lineage, Txid};
 
+use super::chore::Chore;
 use super::image_source::PageHashes;
 use super::merge::create;
 use super::sweep::delete_all;
@@ -36,31 +33,15 @@ pub(super) fn last_uploaded(names: &[(String, u64)], lineage: Lineage) -> u64 {
     own.map(|(list, size)| size / HASH_BYTES * u64::from(list.page_size.bytes())).max().unwrap_or(0)
 }
 
-/// An upload of page hashes, besides all others. It ends when this is dropped.
-pub(super) struct HashUpload {
-    _task: OwnedTask,
-    has_ended: Arc<AtomicBool>,
-}
-
-impl HashUpload {
-    /// Begins to upload the hashes of a state, `at_least` or later.
-    pub(super) fn begin(context: &UploaderContext, lineage: Lineage, at_least: Txid) -> Self {
-        let has_ended = Arc::new(AtomicBool::new(false));
-        let (context, ended) = (context.clone(), Arc::clone(&has_ended));
-        let work = async move {
-            if let Err(error) = upload(&context, lineage, at_least).await {
-                let (database, destination) = (&context.target.database, &context.target.destination);
-                tracing::debug!(%database, destination, %error, "cannot upload page hashes before the next snapshot");
-            }
-            ended.store(true, Ordering::Release);
-            context.target.wake.notify_one();
-        };
-        Self { _task: spawn_owned(work), has_ended }
-    }
-
-    pub(super) fn is_running(&self) -> bool {
-        !self.has_ended.load(Ordering::Acquire)
-    }
+/// Begins to upload the hashes of a state, `at_least` or later.
+pub(super) fn begin_upload(context: &UploaderContext, lineage: Lineage, at_least: Txid) -> Chore {
+    let own = context.clone();
+    Chore::begin(context, async move {
+        if let Err(error) = upload(&own, lineage, at_least).await {
+            let (database, destination) = (&own.target.database, &own.target.destination);
+            tracing::debug!(%database, destination, %error, "cannot upload page hashes before the next snapshot");
+        }
+    })
 }
 
 async fn upload(context: &UploaderContext, lineage: Lineage, at_least: Txid) -> Result<(), UploadError> {
@@ -89,7 +70,7 @@ async fn upload(context: &UploaderContext, lineage: Lineage, at_least: Txid) -> 
         list.is_some_and(|list| list.state.txid < name.state.txid)
     };
     let older = listed.into_iter().map(|object| object.name).filter(is_older).collect();
-    Ok(delete_all(&limits.destination, database, older).await?)
+    Ok(delete_all((place, &limits.destination.name), database, older).await?)
 }
 
 /// Waits until the image has reached `at_least`.

@@ -50,13 +50,13 @@ impl Reporter {
         Self { log, options, pending: Mutex::default(), wake: Notify::new() }
     }
 
-    /// Adds the progress of an uploader. `retention_due` is when its first object may expire; `urgent` says that
+    /// Adds the progress of an uploader, with the record that it holds. `retention_due` is when its first object may expire; `urgent` says that
     /// someone is waiting.
     pub(super) fn report(
         &self,
         database: &DatabaseName,
         destination: &NamedDestination,
-        progress: UploadProgress,
+        (progress, held): (UploadProgress, Option<v1::HeldRecord>),
         retention_due: UnixMillis,
         urgent: bool,
     ) {
@@ -78,6 +78,7 @@ impl Reporter {
             url_checksum: url_checksum(destination),
             newest_ms,
             oldest_ms: newest_ms,
+            held,
         };
         let mut pending = self.pending();
         if pending.forgotten.contains(&destination.name) {

@@ -14,7 +14,8 @@ use super::handovers::RecordedCopy;
 use super::lag_history::LagHistory;
 use super::plan::UploadProgress;
 use super::progress::Reporter;
-use super::status::{UploadState, UploadStatus, UploaderState};
+use super::status::{Progressing, UploadState, UploadStatus, UploaderState};
+use super::tenure::{Fenced, Tenure};
 
 /// A database and a destination.
 pub(super) type UploaderKey = (DatabaseName, String);
@@ -51,6 +52,8 @@ pub(super) struct IdleUploader {
     pub(super) progress: UploadProgress,
     /// What this leader has recorded there.
     pub(super) recorded_origin: RecordedOrigin,
+    /// What this leader knows of the records there.
+    pub(super) tenure: Tenure,
     /// When an upload last succeeded under this leader.
     pub(super) last_success: Option<UnixMillis>,
 }
@@ -60,10 +63,8 @@ pub(super) struct IdleUploader {
 pub(super) struct RecordedOrigin {
     /// The lineage whose origin is there.
     pub(super) lineage: Lineage,
-    /// The number of the cluster's fence, if it uses fences.
-    pub(super) fence: Option<u64>,
-    /// When that was last seen to be the newest.
-    pub(super) fence_seen: Option<Instant>,
+    /// Whether other lineages are there, and this leader has not looked yet whether they have expired.
+    pub(super) has_earlier: bool,
     /// The size of the database, in bytes, when its page hashes were last uploaded there; 0 if they never were.
     pub(super) hashed_bytes: u64,
     /// The copy of the database that the cluster follows, as far as the destination knows.
@@ -164,19 +165,26 @@ impl FanoutHandle {
         self.registry.fenced_off.notified()
     }
 
-    /// Whether another cluster has taken the database over at one of these destinations.
-    pub(crate) fn is_fenced_off(&self, database: &DatabaseName, destinations: &[String]) -> bool {
-        let entries = self.registry.lock();
-        let mut uploaders = entries.uploaders.iter().filter(|((name, _), _)| name == database);
-        uploaders.any(|((_, name), uploader)| destinations.contains(name) && uploader.state().fenced_off.is_some())
+    /// The destinations at which another generation has the database: who, and when that was last seen.
+    pub(crate) fn fenced_at(&self, database: &DatabaseName) -> Vec<(String, Fenced)> {
+        let fenced =
+            |uploader: Arc<UploaderState>| Some((uploader.destination.clone(), uploader.state().fenced.clone()?));
+        self.uploaders_of(database).into_iter().filter_map(fenced).collect()
     }
 
-    /// Whether another cluster has taken the database over, but everything up to `txid` has been uploaded.
+    /// Whether another generation has the database, and nothing up to `txid` is left to upload.
     pub(crate) fn is_handed_over(&self, database: &DatabaseName, txid: Txid) -> bool {
+        let states: Vec<_> = self.uploaders_of(database).iter().map(|uploader| uploader.state().clone()).collect();
+        let is_done = |state: &Progressing| {
+            state.watermark >= txid || state.fenced.as_ref().is_some_and(|fenced| !fenced.keeps_uploading)
+        };
+        states.iter().any(|state| state.fenced.is_some()) && states.iter().all(is_done)
+    }
+
+    fn uploaders_of(&self, database: &DatabaseName) -> Vec<Arc<UploaderState>> {
         let entries = self.registry.lock();
-        let uploaders = entries.uploaders.iter().filter(|((name, _), _)| name == database);
-        let states: Vec<_> = uploaders.map(|(_, uploader)| uploader.state().clone()).collect();
-        states.iter().any(|state| state.fenced_off.is_some()) && states.iter().all(|state| state.watermark >= txid)
+        let from = entries.uploaders.range((database.clone(), String::new())..);
+        from.take_while(|((name, _), _)| name == database).map(|(_, uploader)| Arc::clone(uploader)).collect()
     }
 
     /// Why the database's uploads to a destination are failing, if they are.

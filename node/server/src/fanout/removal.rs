@@ -16,6 +16,8 @@ use seawall_proto::v1::remove_command::Step;
 use seawall_replica::state::{Applied, RemovedDatabase};
 
 use super::CommittedLog;
+use super::earlier::{delete_lineage, lineage_of};
+use super::records::Records;
 use super::recovery_mark::check_recovery_mark;
 use super::sweep::delete_all;
 use crate::restore::{SourceObject, borrowed, list_segments};
@@ -80,7 +82,14 @@ impl Remover {
             for named in &self.destinations {
                 let cleaned = async {
                     check_recovery_mark(&*named.destination, &self.log.cluster_uuid()).await?;
-                    clean_one(named, &removed).await
+                    let records = Records { destination: &*named.destination, database: &removed.name };
+                    // A database of that name may have come again.
+                    let is_gone = self.log.database(&removed.name).is_none();
+                    if is_gone && records.is_owner(&self.log.cluster_uuid(), removed.lineage).await? {
+                        clean_all(named, &removed).await
+                    } else {
+                        clean_one(named, &removed).await
+                    }
                 };
                 match cleaned.await {
                     Ok(none_left) => is_clean &= none_left,
@@ -125,7 +134,8 @@ impl Remover {
     }
 }
 
-/// Deletes a removed database's objects at a destination. Returns whether there were none left. The lineages of other
+/// Deletes a removed database's lineage at a destination where another one goes on. Returns whether nothing was left.
+/// The lineages of other
 /// clusters stay, with what they need of this one: they may still be in use.
 async fn clean_one(named: &NamedDestination, removed: &RemovedDatabase) -> Result<bool, DestinationError> {
     let RemovedDatabase { name, lineage, .. } = removed;
@@ -142,7 +152,7 @@ async fn clean_one(named: &NamedDestination, removed: &RemovedDatabase) -> Resul
         };
         named.destination.visit(&format!("{name}/@{lineage}/"), &mut see).await?;
         let (found, is_all) = (paths.len(), paths.len() < AT_ONCE);
-        delete_all(named, name, paths).await?;
+        delete_all((&*named.destination, &named.name), name, paths).await?;
         if is_all {
             if found == 0 && !needed.is_empty() {
                 tracing::warn!(
@@ -154,6 +164,23 @@ async fn clean_one(named: &NamedDestination, removed: &RemovedDatabase) -> Resul
             return Ok(found == 0);
         }
     }
+}
+
+/// Deletes the whole history of a removed database at a destination. Returns whether nothing was left.
+async fn clean_all(named: &NamedDestination, removed: &RemovedDatabase) -> Result<bool, DestinationError> {
+    if named.retention.deletion == Deletion::Never || mutant("removed-objects-kept") {
+        return Ok(true);
+    }
+    let (database, mut lineages) = (&removed.name, BTreeSet::new());
+    let mut see = |object: ListedObject| lineages.extend(lineage_of(&object).map(|(lineage, _)| lineage));
+    let stored = named.destination.as_stored().unwrap_or(&*named.destination);
+    stored.visit(&format!("{database}/@"), &mut see).await?;
+    // The newest one last: a machine that starts meanwhile must not take an earlier state for the newest.
+    for lineage in lineages.iter().filter(|it| **it != removed.lineage).chain(lineages.get(&removed.lineage)) {
+        delete_lineage(named, database, *lineage).await?;
+    }
+    Records { destination: &*named.destination, database }.delete_below(u64::MAX).await?;
+    Ok(lineages.is_empty())
 }
 
 /// The objects of `lineage` that lead to a state which another lineage continues.

@@ -56,15 +56,14 @@ pub(super) struct ListedHistory<'a> {
     pub(super) now: UnixMillis,
 }
 
-/// The indexes of the `objects` that may be deleted, if no floors have been set yet. `times` are the commit times of
+/// The indexes of the `objects` of the `newest` lineage that may be deleted, if no floors have been set yet. `times` are the commit times of
 /// the states that [`wanted`] returns, as far as they are known.
 pub fn expired(
-    objects: &[SourceObject],
+    (objects, newest): (&[SourceObject], Lineage),
     times: &BTreeMap<(Lineage, Txid), UnixMillis>,
     retention: &Retention,
     now: UnixMillis,
 ) -> Vec<usize> {
-    let Some(newest) = lineages(objects).last().copied() else { return Vec::new() };
     let changes = judge_all(&ListedHistory { objects, times, newest, now }, retention, &[]);
     let goes = |object: &SourceObject| changes.iter().any(|(_, it)| is_below(&it.floors, &object.name));
     let borrowed = borrowed(objects, |_| true);
@@ -85,13 +84,13 @@ pub fn wanted(objects: &[SourceObject]) -> BTreeMap<(Lineage, Txid), &SourceObje
     merged.chain(newest.into_values()).map(|object| ((object.name.lineage, object.name.last), object)).collect()
 }
 
-/// The current floors of every lineage at the destination, and how far they may rise. `known` has those that were set.
+/// The floors of the current lineage, if it is at the destination, and how far they may rise. `known` has those that were set.
 pub(super) fn judge_all(
     listed: &ListedHistory<'_>,
     retention: &Retention,
     known: &[v1::Floors],
 ) -> Vec<(v1::Floors, FloorChange)> {
-    let lineages = lineages(listed.objects).into_iter().filter(|lineage| *lineage <= listed.newest);
+    let lineages = lineages(listed.objects).into_iter().filter(|lineage| *lineage == listed.newest);
     let changes = lineages.map(|lineage| {
         let present = known.iter().find(|floors| floors.lineage == lineage.0).copied();
         let present = present.unwrap_or(v1::Floors { lineage: lineage.0, ..v1::Floors::default() });
@@ -103,9 +102,6 @@ pub(super) fn judge_all(
 /// How far the floors of `lineage` may rise from `present`.
 fn judge(listed: &ListedHistory<'_>, retention: &Retention, present: v1::Floors) -> FloorChange {
     let lineage = Lineage(present.lineage);
-    if lineage < listed.newest {
-        return judge_ended(listed, retention, present);
-    }
     let mut change = FloorChange { floors: present, next: None };
     // From the finest level up: a level may only drop states that the levels above it lead to as well.
     let zero = oldest_kept(listed, lineage, retention.transactions, |level| level > Level::Log);
@@ -131,19 +127,6 @@ fn judge(listed: &ListedHistory<'_>, retention: &Retention, present: v1::Floors)
         change.raise(listed, raised);
     }
     change
-}
-
-/// A lineage that was followed by another one is deleted as a whole, once the later one reaches back far enough.
-fn judge_ended(listed: &ListedHistory<'_>, retention: &Retention, present: v1::Floors) -> FloorChange {
-    let later = lineages(listed.objects).into_iter();
-    let later = later.filter(|lineage| lineage.0 > present.lineage && *lineage <= listed.newest);
-    let oldest: Vec<OldestKept> = later.map(|lineage| oldest_kept(listed, lineage, retention.age, |_| true)).collect();
-    if oldest.iter().all(|oldest_kept| oldest_kept.at.is_none()) {
-        let next = oldest.into_iter().filter_map(|oldest_kept| oldest_kept.next).min();
-        return FloorChange { floors: present, next };
-    }
-    let (level_zero, level_one, level_two, snapshot) = (u64::MAX, u64::MAX, u64::MAX, u64::MAX);
-    FloorChange { floors: v1::Floors { level_zero, level_one, level_two, snapshot, ..present }, next: None }
 }
 
 /// The newest state older than `age` that objects of certain levels alone lead to, and when the next one gets that old.

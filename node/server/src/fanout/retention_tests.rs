@@ -138,19 +138,6 @@ fn a_state_of_unknown_age_is_young() {
 }
 
 #[test]
-fn an_older_lineage_goes_when_the_one_after_it_reaches_back_far_enough() {
-    let objects =
-        [object_of(1, Level::Log, 1, 50), object_of(1, Level::Snapshot, 1, 20), object_of(2, Level::Log, 1, 160)];
-    let times = times(&objects);
-    let at = |now| {
-        let listed = ListedHistory { objects: &objects, times: &times, newest: Lineage(2), now: hours(now) };
-        judge(&listed, &retention(), none())
-    };
-    assert_eq!((floors(at(199)), at(199).next), ([0, 0, 0, 0], Some(hours(200))));
-    assert_eq!((floors(at(200)), at(200).next), ([u64::MAX; 4], None));
-}
-
-#[test]
 fn single_transactions_expire_before_the_first_snapshot_does() {
     // Merged objects of both levels begin after the first object of level 0, so that one has to stay.
     let objects = regular(30);

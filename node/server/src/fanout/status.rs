@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 
 use super::metrics::UploaderMetrics;
 use super::registry::IdleUploader;
+use super::tenure::Fenced;
 
 /// The state of one database's uploads to one destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,10 +97,8 @@ pub(super) struct Progressing {
     pub(super) idle: Option<IdleUploader>,
     /// A window is being uploaded.
     pub(super) uploading: bool,
-    /// Another cluster has taken the database over there: who, and what to do.
-    pub(super) fenced_off: Option<String>,
-    /// It was a copy of this one. Nothing more may be uploaded, because both would continue the same lineage.
-    pub(super) is_replaced: bool,
+    /// Set while another generation has the database there.
+    pub(super) fenced: Option<Fenced>,
     /// The cluster detached it.
     pub(super) detached: bool,
     /// Bytes of log kept for it.
@@ -185,7 +184,7 @@ impl UploaderState {
     pub(super) fn status(&self, now: Instant) -> UploadStatus {
         let state = self.state().clone();
         let waiting = state.pending_since.map_or(Duration::ZERO, |since| now - since);
-        let fenced_off = state.fenced_off.filter(|_| !mutant("fenced-uploads-count"));
+        let fenced_off = state.fenced.map(|fenced| fenced.message).filter(|_| !mutant("fenced-uploads-count"));
         let is_fenced = fenced_off.is_some();
         let last_error = fenced_off.or(state.window_error).or(state.merge_error);
         let condition = if is_fenced {

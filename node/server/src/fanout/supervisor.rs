@@ -17,7 +17,7 @@ use seawall_replica::due_queue::DueQueue;
 use seawall_replica::state::DatabaseView;
 use tokio::sync::Semaphore;
 
-use super::destinations::{is_same, url_checksum};
+use super::destinations::{agreed_progress, is_same, url_checksum};
 use super::lag_history::LagHistory;
 use super::metrics::show_watermark;
 use super::plan::{UploadProgress, due_while_idle, exceeds_log_share};
@@ -392,12 +392,18 @@ impl Supervisor {
                 self.kept.insert(key.clone(), Kept { pin, progress, head: head.1 });
             }
             let bytes = u64::from(view.head.page_count) * u64::from(view.head.page_size);
-            self.attend(&key, &limits, DestinationState { head, progress, is_detached, lacks, bytes });
+            self.attend(&key, &limits, view, DestinationState { head, progress, is_detached, lacks, bytes });
         }
     }
 
     /// Runs an uploader if there is something to upload, and stops it if there is nothing.
-    fn attend(&mut self, key: &UploaderKey, limits: &Arc<UploadLimits>, destination_state: DestinationState) {
+    fn attend(
+        &mut self,
+        key: &UploaderKey,
+        limits: &Arc<UploadLimits>,
+        view: &DatabaseView,
+        destination_state: DestinationState,
+    ) {
         let Some(session) = &mut self.session else { return };
         let mut entries = self.registry.lock();
         let DestinationState { head, progress, is_detached, lacks, bytes } = destination_state;
@@ -405,8 +411,8 @@ impl Supervisor {
             uploader.set_detached(is_detached);
             uploader.set_head(head);
             let idle = uploader.state().idle;
-            if idle.is_none() && head.1 == Txid::NONE {
-                // It may be waiting for the key of its names, to record the origin.
+            if idle.is_none() && (head.1 == Txid::NONE || view.forced_in == view.epoch) {
+                // It may be waiting for the key of its names, to record the origin; or for a mandate.
                 uploader.wake.notify_one();
             }
             let Some(idle) = idle.filter(|idle| !lacks && idle.progress == progress) else { return };
@@ -420,12 +426,15 @@ impl Supervisor {
         let windows = &limits.destination.windows;
         let due = due_while_idle(progress, windows, bytes, (now, wall_clock));
         let is_new = progress.is_nothing() && recorded_origin.lineage != head.0;
-        if !lacks && !is_new && !entries.asked.contains_key(key) && due.is_none_or(|due| due > now) {
+        let tenure = idle.map(|idle| idle.tenure).unwrap_or_default();
+        let must_look =
+            tenure.is_due(self.options.is_single_machine(), view, agreed_progress(view, &limits.destination));
+        if !lacks && !is_new && !must_look && !entries.asked.contains_key(key) && due.is_none_or(|due| due > now) {
             if idle.is_none() {
                 show_watermark(key, progress.watermark);
             }
             let last_success = idle.and_then(|idle| idle.last_success);
-            entries.idle.insert(key.clone(), IdleUploader { progress, recorded_origin, last_success });
+            entries.idle.insert(key.clone(), IdleUploader { progress, recorded_origin, tenure, last_success });
             session.due_queue.set(key, due);
             return;
         }
@@ -450,7 +459,7 @@ impl Supervisor {
             registry: Arc::clone(&self.registry),
             options: self.options.clone(),
         };
-        session.uploaders.insert(key.clone(), spawn_owned(Uploader::new(context, recorded_origin).run()));
+        session.uploaders.insert(key.clone(), spawn_owned(Uploader::new(context, recorded_origin, tenure).run()));
         entries.uploaders.insert(key.clone(), uploader);
     }
 }

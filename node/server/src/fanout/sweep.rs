@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use seawall_destination::{Deletion, DestinationError, NamedDestination};
+use seawall_destination::{Deletion, Destination, DestinationError, NamedDestination};
 use seawall_host::probe::{mutant, sometimes};
 use seawall_host::task;
 use seawall_host::time::{self, Instant, UnixMillis};
@@ -17,9 +17,10 @@ use seawall_proto::v1::command::Command;
 use seawall_replica::consensus::ProposeError;
 use seawall_replica::state::is_below;
 
-use super::CommittedLog;
+use super::records::Records;
 use super::recovery_mark::check_recovery_mark;
 use super::retention::{FloorChange, ListedHistory, after, judge_all, oldest_time, wanted};
+use super::{CommittedLog, earlier};
 use crate::failures::Failures;
 use crate::restore::{DestinationSource, SourceObject, borrowed, lineages, list_segments, time_of_state};
 
@@ -119,7 +120,11 @@ impl Sweeper {
             listed.into_iter().partition(|(name, _)| deletable.iter().any(|floors| is_below(floors, name)));
         let unneeded = gone.into_iter().filter(|(name, _)| !borrowed.contains(name));
         let paths = unneeded.map(|(name, _)| format!("{database}/{name}")).collect();
-        let deleted = self.delete(database, paths).await;
+        let mut deleted = self.delete(database, paths).await;
+        let has_earlier = all.iter().any(|object| !view.is_own(object.name.lineage));
+        if has_earlier {
+            deleted = deleted.and(earlier::delete_expired(&*self.log, &self.named, database).await);
+        }
 
         // Objects below a floor no longer count, whether they wait for their grace period to end or only a stale
         // listing shows them.
@@ -149,7 +154,11 @@ impl Sweeper {
         }
         let done = complete && deleted.is_ok();
         let decree = self.decree(database, &known, changes, &waiting, done, now);
-        let decree = v1::RetentionDecree { oldest_ms: oldest.unwrap_or_default().0, ..decree };
+        // Earlier lineages expire even if nothing of this one does.
+        let soon = has_earlier.then(|| after(now, self.named.retention.transactions.max(self.interval)).0);
+        let retention_due_ms =
+            [decree.retention_due_ms].into_iter().filter(|due| *due != 0).chain(soon).min().unwrap_or(0);
+        let decree = v1::RetentionDecree { retention_due_ms, oldest_ms: oldest.unwrap_or_default().0, ..decree };
         let command = v1::ProgressCommand { retention: vec![decree], ..v1::ProgressCommand::default() };
         self.log.propose(v1::Command { command: Some(Command::Progress(command)) }).await?;
         Ok(deleted?)
@@ -201,8 +210,14 @@ impl Sweeper {
         if is_any {
             // A cluster that was recovered without these nodes may build on an older state.
             check_recovery_mark(&*self.named.destination, &self.log.cluster_uuid()).await?;
+            // So may a machine that has taken over.
+            let records = Records { destination: &*self.named.destination, database };
+            let lineage = Lineage(self.log.database(database).map_or(0, |view| view.head.lineage));
+            if !records.is_owner(&self.log.cluster_uuid(), lineage).await? {
+                return Err(records.unavailable("another machine has taken over, so nothing is deleted from here"));
+            }
         }
-        delete_all(&self.named, database, paths).await?;
+        delete_all((&*self.named.destination, &self.named.name), database, paths).await?;
         if is_any {
             sometimes("expired object deleted");
         }
@@ -259,18 +274,17 @@ impl Sweeper {
     }
 }
 
-/// Deletes these objects of a database. If one cannot be deleted, it continues with the others.
+/// Deletes these objects of a database at the destination with this name. If one cannot be deleted, it continues with the others.
 ///
 /// # Errors
 /// The first failure.
 pub(super) async fn delete_all(
-    named: &NamedDestination,
+    (destination, name): (&dyn Destination, &str),
     database: &DatabaseName,
     paths: Vec<String>,
 ) -> Result<(), DestinationError> {
-    let labels = [("database", database.to_string()), ("destination", named.name.clone())];
+    let labels = [("database", database.to_string()), ("destination", name.to_owned())];
     let deleted = metrics::counter!("seawall_destination_deleted_objects_total", &labels);
-    let destination = &named.destination;
     let mut deletions = stream::iter(paths)
         .map(|path| async move { destination.delete(&path).await })
         .buffer_unordered(DELETIONS_AT_ONCE);

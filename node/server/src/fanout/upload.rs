@@ -70,9 +70,11 @@ pub(super) enum UploadError {
 }
 
 /// An uploaded object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Uploaded {
     pub(super) bytes: u64,
+    /// If it builds on the whole copy of an earlier cluster: when that was stored.
+    pub(super) copied: Option<seawall_host::time::UnixMillis>,
 }
 
 /// Uploads a window as one object of level 0.
@@ -83,7 +85,7 @@ pub(super) async fn upload_window(
     window: &Window,
     window_bytes: u64,
 ) -> Result<Uploaded, UploadError> {
-    let Some((name, before)) = window.object() else { return Ok(Uploaded { bytes: 0 }) };
+    let Some((name, before)) = window.object() else { return Ok(Uploaded::default()) };
     let path = format!("{database}/{name}");
     let creation = match window.segments() {
         [large] if large.bytes > window_bytes => {
@@ -113,7 +115,7 @@ pub(super) async fn upload_window(
         sometimes("object already at its destination");
         prove(destination, &path, name, Some(before)).await?;
     }
-    Ok(Uploaded { bytes: window.bytes() })
+    Ok(Uploaded { bytes: window.bytes(), copied: None })
 }
 
 /// Reads adjacent segments and joins them, proving that they are what the position log says.

@@ -16,14 +16,18 @@ use seawall_proto::position::{Lineage, Txid};
 
 use self::merge_run::MergeRun;
 use super::attempts::Attempts;
+use super::chore::Chore;
+use super::destinations::agreed_progress;
 use super::difference::upload_difference;
-use super::page_hashes::{self, HashUpload};
 use super::plan::{Situation, Step, Taken, UploadProgress, Window, WindowLimits, decide};
 use super::registry::{IdleUploader, RecordedOrigin};
 use super::retention::first_expiry;
+use super::taking::Aim;
+use super::tenure::{Tenure, is_unchanged};
 use super::upload::{self, UploadError, Uploaded};
 use super::upload_limits::UploadLimits;
 use super::uploader_context::UploaderContext;
+use super::{earlier, page_hashes};
 
 /// Records to read from the position log at a time.
 const RECORDS_AT_A_TIME: usize = 256;
@@ -35,6 +39,15 @@ pub(super) struct Uploader {
     context: UploaderContext,
     progress: UploadProgress,
     recorded_origin: RecordedOrigin,
+    tenure: Tenure,
+    /// When to look at the records again: while another generation has the database, or after a failure.
+    looks: Attempts,
+    /// What the records have to allow before the next upload.
+    aim: Aim,
+    /// Whether they have to be looked at even without an upload.
+    must_look: bool,
+    /// The destination lacks what uploads continue, so they do not count until a snapshot is there.
+    lacks_base: bool,
     /// Set while the destination does not know that the cluster follows another copy, with the label of its agent.
     handover: Option<(Handover, String)>,
     /// See [`Uploader::hold_for_agent`].
@@ -48,20 +61,27 @@ pub(super) struct Uploader {
     snapshot_attempts: Attempts,
     merge_attempts: Attempts,
     merge: Option<MergeRun>,
-    hashes: Option<HashUpload>,
+    hashes: Option<Chore>,
+    expiry: Option<Chore>,
     /// The lineage whose first copy has to be uploaded whole: nothing at the destination helps to upload less.
     whole_copy: Lineage,
     database_bytes: u64,
 }
 
 impl Uploader {
-    /// `recorded_origin` is what this leader has already recorded at the destination.
-    pub(super) fn new(context: UploaderContext, recorded_origin: RecordedOrigin) -> Self {
-        let [uploads, snapshot_attempts, merge_attempts] = std::array::from_fn(|_| Attempts::new(&context.options));
+    /// `recorded_origin` and `tenure` are what this leader has already recorded at the destination.
+    pub(super) fn new(context: UploaderContext, recorded_origin: RecordedOrigin, tenure: Tenure) -> Self {
+        let [looks, uploads, snapshot_attempts, merge_attempts] =
+            std::array::from_fn(|_| Attempts::new(&context.options));
         Self {
             context,
             progress: UploadProgress::replicated(Lineage(0), None),
             recorded_origin,
+            tenure,
+            looks,
+            aim: Aim::Start,
+            must_look: false,
+            lacks_base: false,
             handover: None,
             is_held: false,
             window: Window::new(Txid::NONE),
@@ -72,6 +92,7 @@ impl Uploader {
             merge_attempts,
             merge: None,
             hashes: None,
+            expiry: None,
             whole_copy: Lineage(0),
             database_bytes: 0,
         }
@@ -80,34 +101,43 @@ impl Uploader {
     /// Uploads for as long as it is polled.
     pub(super) async fn run(mut self) {
         loop {
-            self.finish_merge();
+            self.finish_merge().await;
             self.look();
-            if self.context.target.state().is_replaced {
-                self.merge = None;
-                self.wait(None).await;
-                continue;
-            }
             if self.is_held {
                 self.wait(Some(Instant::now() + AGENT_POLL)).await;
                 continue;
             }
-            // Record a new lineage's origin as soon as possible: it does not continue what others upload from now on.
-            if self.is_unknown() && self.has_begun() && !self.uploads.is_failing() {
-                if !self.is_locked_out().await {
-                    self.record_origin().await;
-                }
-                continue;
-            }
-            let (close_to, snapshot_wanted, asked) = {
+            let (close_to, snapshot_wanted, asked, fenced) = {
                 let mut state = self.context.target.state();
                 state.idle = None;
-                (state.close_to, state.snapshot_wanted, std::mem::take(&mut state.asked))
+                (state.close_to, state.snapshot_wanted, std::mem::take(&mut state.asked), state.fenced.clone())
             };
             if asked {
                 self.uploads.retry_soon(&self.context.options);
                 self.snapshot_attempts.retry_soon(&self.context.options);
                 self.merge_attempts.retry_soon(&self.context.options);
             }
+            // Record a new lineage's origin as soon as possible: it does not continue what others upload from now on.
+            if fenced.is_none() && self.is_unknown() && self.has_begun() && !self.uploads.is_failing() {
+                if self.may_upload(self.aim).await {
+                    self.record_origin().await;
+                }
+                continue;
+            }
+            let wants_look = fenced.is_some() || self.must_look && !self.is_unknown();
+            let look_at = wants_look.then(|| self.looks.retry_at.filter(|_| !asked).unwrap_or_else(Instant::now));
+            if look_at.is_some_and(|at| at <= Instant::now()) {
+                self.look_at_records(fenced.is_some()).await;
+                continue;
+            }
+            if fenced.as_ref().is_some_and(|fenced| !fenced.keeps_uploading) {
+                self.merge = None;
+                self.wait(look_at).await;
+                continue;
+            }
+            // A generation that is fenced only uploads level 0. One that has changed nothing must not start for a
+            // snapshot that is merely due: it could no longer give the database back.
+            let is_resting = self.aim == Aim::Take && self.gap.is_none() && snapshot_wanted.is_none();
             let step = decide(&Situation {
                 now: Instant::now(),
                 wall_clock: self.now(),
@@ -117,13 +147,15 @@ impl Uploader {
                 gap: self.gap,
                 close_to,
                 retry_at: self.uploads.retry_at,
-                merge_running: self.merge.is_some(),
+                merge_running: self.merge.is_some() || fenced.is_some() || is_resting,
                 snapshot_wanted,
                 snapshot_retry_at: self.snapshot_attempts.retry_at,
                 merge_retry_at: self.merge_attempts.retry_at,
                 database_bytes: self.database_bytes,
             });
-            if !matches!(step, Step::Wait(_)) && (self.is_locked_out().await || self.is_replaced().await) {
+            // An object from the image may have commits that this uploader has not seen yet.
+            let aim = if step == Step::UploadWindow { self.aim } else { Aim::Start };
+            if !matches!(step, Step::Wait(_)) && !self.may_upload(aim).await {
                 continue;
             }
             match step {
@@ -136,7 +168,7 @@ impl Uploader {
                 Step::Begin(level, at_least) => self.begin_merge(level, at_least),
                 Step::Wait(until) => {
                     self.report_idle();
-                    self.wait(until).await;
+                    self.wait(until.into_iter().chain(look_at).min()).await;
                 }
             }
         }
@@ -146,15 +178,15 @@ impl Uploader {
     fn report_idle(&self) {
         let is_failing =
             [&self.uploads, &self.snapshot_attempts, &self.merge_attempts].iter().any(|it| it.is_failing());
-        let is_hashing = self.hashes.as_ref().is_some_and(HashUpload::is_running);
-        let is_busy = is_hashing || self.merge.is_some() || self.gap.is_some() || !self.window.segments().is_empty();
+        let has_chore = self.hashes.iter().chain(&self.expiry).any(Chore::is_running);
+        let is_busy = has_chore || self.merge.is_some() || self.gap.is_some() || !self.window.segments().is_empty();
         let mut state = self.context.target.state();
         let is_asked = state.asked || state.snapshot_wanted.is_some() || state.close_to > self.progress.watermark;
-        if is_failing || is_busy || is_asked || self.is_unknown() || state.fenced_off.is_some() {
+        if is_failing || is_busy || is_asked || self.is_unknown() || self.must_look || state.fenced.is_some() {
             return;
         }
         let (progress, recorded_origin, last_success) = (self.progress, self.recorded_origin, state.last_success);
-        state.idle = Some(IdleUploader { progress, recorded_origin, last_success });
+        state.idle = Some(IdleUploader { progress, recorded_origin, tenure: self.tenure, last_success });
         drop(state);
         self.context.registry.set_idle(&self.context.target);
     }
@@ -199,8 +231,11 @@ impl Uploader {
         let unseen_since = if self.window.is_full() { None } else { target.state().unseen_since.take() };
         self.fill_window(head, unseen_since.unwrap_or_else(Instant::now));
         self.hold_for_agent(&view);
+        self.aim = if is_unchanged(&view) { Aim::Take } else { Aim::Start };
+        let agreed = agreed_progress(&view, &self.context.limits.destination);
+        self.must_look = self.tenure.is_due(self.context.options.is_single_machine(), &view, agreed);
         let mut state = target.state();
-        let gets_on = state.fenced_off.is_some() && state.watermark != self.progress.watermark;
+        let gets_on = state.fenced.is_some() && state.watermark != self.progress.watermark;
         state.watermark = self.progress.watermark;
         state.head = head;
         state.window_bytes = self.window.bytes();
@@ -288,21 +323,20 @@ impl Uploader {
             Err(error) => Err(error),
         };
         let uploaded = match uploaded {
-            Err(UploadError::Gone(_)) if mutant("gap-counted-as-uploaded") => Ok(Uploaded { bytes: 0 }),
-            Ok(uploaded) => {
-                let looked = self.context.check_fence(self.recorded_origin.fence, self.progress.lineage).await;
-                looked.map(|()| uploaded).map_err(UploadError::from)
-            }
+            Err(UploadError::Gone(_)) if mutant("gap-counted-as-uploaded") => Ok(Uploaded::default()),
+            Ok(uploaded) => self.confirm().await.map(|()| uploaded),
             uploaded => uploaded,
         };
         target.state().uploading = false;
         match uploaded {
             Ok(uploaded) => {
-                self.recorded_origin.fence_seen = Some(Instant::now());
                 let awaited = close_to > self.progress.watermark;
                 let now = self.now();
                 self.progress = self.progress.after_window(self.window.state(), self.counted(uploaded.bytes), now);
+                self.progress.snapshot_time =
+                    uploaded.copied.map_or(self.progress.snapshot_time, |copied| copied.min(now));
                 self.window = Window::new(self.progress.watermark);
+                self.expire_earlier();
                 if self.uploads.is_failing() {
                     sometimes("upload succeeded after it failed");
                 }
@@ -342,10 +376,29 @@ impl Uploader {
         Ok(uploaded)
     }
 
+    /// Begins to delete what has expired of earlier clusters, once this one has started. The sweeper does that too, but
+    /// a container may not live long enough for it.
+    fn expire_earlier(&mut self) {
+        if self.aim != Aim::Start || !std::mem::take(&mut self.recorded_origin.has_earlier) {
+            return;
+        }
+        let context = self.context.clone();
+        self.expiry = Some(Chore::begin(&self.context, async move {
+            let (limits, database) = (&context.limits, &context.target.database);
+            let _turn = limits.merges.acquire().await;
+            if let Err(error) = earlier::delete_expired(&*context.log, &limits.destination, database).await {
+                tracing::debug!(%database, %error, "cannot delete expired objects before the next sweep");
+            }
+        }));
+    }
+
     /// Begins to upload the hashes of the database's pages.
     fn upload_hashes(&mut self) {
         self.recorded_origin.hashed_bytes = self.database_bytes;
-        self.hashes = Some(HashUpload::begin(&self.context, self.progress.lineage, self.progress.watermark));
+        self.hashes = self
+            .tenure
+            .number()
+            .map(|_| page_hashes::begin_upload(&self.context, self.progress.lineage, self.progress.watermark));
     }
 
     /// Logs a failed upload. Call it before the error is recorded: the same one again is no news.
@@ -379,15 +432,16 @@ impl Uploader {
         self.context.log.cluster_time().unwrap_or_else(UnixMillis::now)
     }
 
-    /// Reports `progress` to the cluster, which bases receipts and retention on it. An uploader that is fenced off
-    /// reports nothing.
+    /// Reports `progress` to the cluster, which bases receipts and retention on it. Only uploads that count are
+    /// reported.
     fn report(&self, progress: UploadProgress, urgent: bool) {
-        if self.context.is_fenced_off() && !mutant("fenced-uploads-count") {
+        let held = self.tenure.held();
+        if self.lacks_base || held.is_none() && !mutant("fenced-uploads-count") {
             return;
         }
         let UploadLimits { destination, .. } = &*self.context.limits;
         let due = first_expiry(&destination.retention, self.now());
         let target = &self.context.target;
-        self.context.reporter.report(&target.database, destination, progress, due, urgent);
+        self.context.reporter.report(&target.database, destination, (progress, held), due, urgent);
     }
 }

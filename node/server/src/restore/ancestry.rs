@@ -85,41 +85,41 @@ pub(super) fn is_circle(line: &[Lineage], origins: &Origins) -> bool {
     line.first().and_then(|first| parent(*first, origins, &all)).is_some_and(|parent| all.contains(&parent))
 }
 
-/// At one destination, the number of the fence after which each lineage began.
-pub type Fences = BTreeMap<Lineage, u64>;
+/// At one destination, the number of the record with which each lineage began.
+pub type RecordNumbers = BTreeMap<Lineage, u64>;
 
 /// What a source says about the origins of its lineages.
 #[derive(Clone, Copy)]
 pub(super) struct Ancestry<'a> {
     pub(super) objects: &'a [SourceObject],
     pub(super) origins: &'a Origins,
-    pub(super) fences: &'a [Fences],
+    pub(super) records: &'a [RecordNumbers],
 }
 
 impl Ancestry<'_> {
-    /// The lineages that have objects, each after the one that it continues and after those with lower fences, and
+    /// The lineages that have objects, each after the one that it continues and after those with lower records, and
     /// otherwise in the order in which they began.
     pub(super) fn in_order(&self) -> Vec<Lineage> {
         let all: BTreeSet<Lineage> = self.objects.iter().map(|object| object.name.lineage).collect();
         let mut left = all.clone();
-        // The fences of these at each destination, the lowest first. That is usually the one of the oldest lineage.
-        let fences_of = |at: &Fences| left.iter().filter_map(|it| Some((*at.get(it)?, *it))).collect();
-        let mut fences: Vec<BTreeSet<(u64, Lineage)>> = self.fences.iter().map(fences_of).collect();
+        // The records of these at each destination, the lowest first. That is usually the one of the oldest lineage.
+        let numbers_of = |at: &RecordNumbers| left.iter().filter_map(|it| Some((*at.get(it)?, *it))).collect();
+        let mut records: Vec<BTreeSet<(u64, Lineage)>> = self.records.iter().map(numbers_of).collect();
         let mut order = Vec::with_capacity(left.len());
         while let Some(oldest) = left.first().copied() {
             let has_lowest = |lineage: Lineage| {
-                let places = self.fences.iter().zip(&fences);
+                let places = self.records.iter().zip(&records);
                 let mut numbers = places.filter_map(|(at, all)| Some((at.get(&lineage)?, all.first()?)));
                 numbers.all(|(own, (lowest, _))| own == lowest)
             };
             let is_free = |lineage: &&Lineage| {
                 parent(**lineage, self.origins, &all).is_none_or(|parent| !left.contains(&parent))
-                    && (has_lowest(**lineage) || !left.iter().any(|other| self.has_lower_fence(*other, **lineage)))
+                    && (has_lowest(**lineage) || !left.iter().any(|other| self.has_lower_record(*other, **lineage)))
             };
             // Ignore origins that form a circle.
             let next = left.iter().find(is_free).copied().unwrap_or(oldest);
             left.remove(&next);
-            for (at, all) in self.fences.iter().zip(&mut fences) {
+            for (at, all) in self.records.iter().zip(&mut records) {
                 if let Some(number) = at.get(&next) {
                     all.remove(&(*number, next));
                 }
@@ -130,17 +130,17 @@ impl Ancestry<'_> {
     }
 
     /// Whether the writer of `later` took over from that of `earlier`, and continued with everything that was
-    /// acknowledged until then. Whatever else `earlier` has was never acknowledged.
+    /// acknowledged until then. Whatever else `earlier` has was never acknowledged. Or an operator chose `later`.
     pub(super) fn is_settled(&self, earlier: Lineage, later: Lineage) -> bool {
-        let parent = self.origins.get(&later).and_then(|origin| origin.parent);
-        parent.is_some_and(|parent| parent.fenced) && self.has_lower_fence(earlier, later)
+        let settles = |origin: &v1::Origin| origin.is_chosen || origin.parent.is_some_and(|parent| parent.fenced);
+        self.origins.get(&later).is_some_and(settles) && self.has_lower_record(earlier, later)
     }
 
-    /// Whether `lineage` has nothing yet except the state that it continues, which its parent has too, perhaps with
-    /// newer ones.
+    /// Whether `lineage` has not started: it only has the state that it restored after its take. Its parent has that
+    /// too, perhaps with newer ones.
     pub(super) fn is_unchanged_copy(&self, lineage: Lineage) -> bool {
         let parent = self.origins.get(&lineage).and_then(|origin| origin.parent);
-        let Some(parent) = parent.filter(|_| self.fences.iter().any(|at| at.contains_key(&lineage))) else {
+        let Some(parent) = parent.filter(|parent| parent.fenced) else {
             return false;
         };
         let continues = |other: &v1::Origin| other.parent.is_some_and(|parent| parent.lineage == lineage.0);
@@ -154,9 +154,9 @@ impl Ancestry<'_> {
             && own.all(|name| (name.last, name.checksum_after.0) == (Txid(1), parent.checksum))
     }
 
-    /// Whether `lineage` has the lower fence at every destination that knows both, and at least one does.
-    fn has_lower_fence(&self, lineage: Lineage, than: Lineage) -> bool {
-        let mut both = self.fences.iter().filter_map(|at| Some((at.get(&lineage)?, at.get(&than)?))).peekable();
+    /// Whether `lineage` has the lower record at every destination that knows both, and at least one does.
+    fn has_lower_record(&self, lineage: Lineage, than: Lineage) -> bool {
+        let mut both = self.records.iter().filter_map(|at| Some((at.get(&lineage)?, at.get(&than)?))).peekable();
         both.peek().is_some() && both.all(|(lower, higher)| lower < higher)
     }
 }
@@ -207,16 +207,16 @@ mod tests {
     }
 
     fn order(lineages: &[u64], parents: &[(u64, u64)]) -> Vec<u64> {
-        fenced_order(lineages, parents, &[])
+        recorded_order(lineages, parents, &[])
     }
 
-    fn fenced_order(lineages: &[u64], parents: &[(u64, u64)], fences: &[Fences]) -> Vec<u64> {
+    fn recorded_order(lineages: &[u64], parents: &[(u64, u64)], records: &[RecordNumbers]) -> Vec<u64> {
         let objects: Vec<_> = lineages.iter().map(|lineage| object(*lineage, 1, 1)).collect();
-        let ancestry = Ancestry { objects: &objects, origins: &origins(parents), fences };
+        let ancestry = Ancestry { objects: &objects, origins: &origins(parents), records };
         ancestry.in_order().into_iter().map(|lineage| lineage.0).collect()
     }
 
-    fn fences(numbers: &[(u64, u64)]) -> Fences {
+    fn records(numbers: &[(u64, u64)]) -> RecordNumbers {
         numbers.iter().map(|(lineage, number)| (Lineage(*lineage), *number)).collect()
     }
 
@@ -306,18 +306,18 @@ mod tests {
 
     #[test]
     fn who_took_over_last_comes_last_whatever_clocks_said() {
-        assert_eq!(fenced_order(&[1, 2, 3], &[(2, 1), (3, 1)], &[fences(&[(1, 1), (2, 3), (3, 2)])]), [1, 3, 2]);
-        let undecided = [fences(&[(2, 3), (3, 2)]), fences(&[(2, 2), (3, 3)])];
-        assert_eq!(fenced_order(&[1, 2, 3], &[(2, 1), (3, 1)], &undecided), [1, 2, 3], "destinations disagree");
+        assert_eq!(recorded_order(&[1, 2, 3], &[(2, 1), (3, 1)], &[records(&[(1, 1), (2, 3), (3, 2)])]), [1, 3, 2]);
+        let undecided = [records(&[(2, 3), (3, 2)]), records(&[(2, 2), (3, 3)])];
+        assert_eq!(recorded_order(&[1, 2, 3], &[(2, 1), (3, 1)], &undecided), [1, 2, 3], "destinations disagree");
         assert_eq!(
-            fenced_order(&[3, 1, 2], &[], &[fences(&[(1, 2)]), fences(&[(2, 1)])]),
+            recorded_order(&[3, 1, 2], &[], &[records(&[(1, 2)]), records(&[(2, 1)])]),
             [1, 2, 3],
             "others' numbers"
         );
     }
 
     #[test]
-    fn only_who_read_behind_a_fence_settles_what_was_there() {
+    fn only_who_read_after_its_take_settles_what_was_there() {
         let objects = [object(1, 9, 9), object(2, 1, 7), object(3, 4, 4)];
         let parent = |fenced| v1::State { lineage: 1, txid: 7, checksum: 7, fenced };
         let origin = |fenced| v1::Origin { parent: Some(parent(fenced)), ..v1::Origin::default() };
@@ -326,14 +326,14 @@ mod tests {
             (Lineage(2), origin(true)),
             (Lineage(3), origin(false)),
         ]);
-        let fences = [fences(&[(1, 1), (2, 2), (3, 3)])];
-        let ancestry = Ancestry { objects: &objects, origins: &origins, fences: &fences };
+        let records = [records(&[(1, 1), (2, 2), (3, 3)])];
+        let ancestry = Ancestry { objects: &objects, origins: &origins, records: &records };
         assert!(ancestry.is_settled(Lineage(1), Lineage(2)));
         assert!(!ancestry.is_settled(Lineage(2), Lineage(1)));
         assert!(!ancestry.is_settled(Lineage(1), Lineage(3)), "it had a file of its own");
         assert!(
-            !Ancestry { fences: &[], ..ancestry }.is_settled(Lineage(1), Lineage(2)),
-            "who does not look for fences"
+            !Ancestry { records: &[], ..ancestry }.is_settled(Lineage(1), Lineage(2)),
+            "without the numbers of records"
         );
 
         assert!(ancestry.is_unchanged_copy(Lineage(2)));

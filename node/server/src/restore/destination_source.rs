@@ -209,9 +209,9 @@ impl DestinationSource {
         let (segments, origins) = list_all(self.destination.as_ref(), &self.database, &known).await?;
         self.origins.lock().clone_from(&origins);
         let objects = segments.into_iter().map(|(name, size)| SourceObject::listed(&self.origin, name, size));
-        let fenced = origins.iter().filter(|(_, origin)| origin.fence > 0);
-        let fences = vec![fenced.map(|(lineage, origin)| (*lineage, origin.fence)).collect()];
-        Ok(Listing { objects: objects.collect(), origins, fences, ..Listing::default() })
+        let numbered = origins.iter().filter(|(_, origin)| origin.record > 0);
+        let records = vec![numbered.map(|(lineage, origin)| (*lineage, origin.record)).collect()];
+        Ok(Listing { objects: objects.collect(), origins, records, ..Listing::default() })
     }
 
     fn unusable(&self, error: &DestinationError) -> SourceError {

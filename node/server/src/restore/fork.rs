@@ -73,7 +73,7 @@ pub(super) fn discarded_commits(listing: &Listing, when: When) -> Vec<String> {
         let child = line.iter().skip_while(|it| **it != lineage).nth(1).copied();
         match child.and_then(|child| Some((child, parent_of(&child).filter(|parent| parent.lineage == lineage.0)?))) {
             // What was never acknowledged is only news once.
-            Some((child, _)) if child != *newest && ancestry.is_settled(lineage, child) => None,
+            Some((child, parent)) if child != *newest && parent.fenced && ancestry.is_settled(lineage, child) => None,
             Some((child, parent)) => Some(continued_at(listing, child, parent)).filter(|txid| *txid > Txid::NONE),
             None if has_gap || !ancestry.is_settled(lineage, *newest) => None,
             None => (!earlier.any(|later| ancestry.is_settled(lineage, *later))).then_some(Txid::NONE),
@@ -241,8 +241,8 @@ pub(super) mod tests {
                 v1::Origin { parent, ..v1::Origin::default() }
             };
             let origins = [(Lineage(2), origin(1, 2, 20)), (Lineage(3), origin(2, 1, 99))].into();
-            let fences = vec![[1, 2, 3].map(|number| (Lineage(number), number)).into()];
-            discarded_commits(&Listing { objects, origins, fences, ..Listing::default() }, When::Newest)
+            let records = vec![[1, 2, 3].map(|number| (Lineage(number), number)).into()];
+            discarded_commits(&Listing { objects, origins, records, ..Listing::default() }, When::Newest)
         };
         assert_eq!(left_out(false), ["txid 3 to 4 (--lineage 1 restores it)"]);
         assert!(left_out(true).is_empty());

@@ -35,7 +35,7 @@ mod times;
 mod verify;
 
 pub(crate) use ancestry::add_origins;
-pub use ancestry::{Fences, Origins};
+pub use ancestry::{Origins, RecordNumbers};
 pub(crate) use chains::Chains;
 pub use cluster_source::ClusterSource;
 pub use destination_source::{DestinationSource, origin_of};

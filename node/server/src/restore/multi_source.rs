@@ -156,7 +156,7 @@ fn merge<'a>(found: Vec<(usize, Listing)>, name: impl Fn(usize) -> &'a str, coun
     for (number, listing) in found {
         merged.warnings.extend(listing.warnings);
         add_origins(&mut merged.origins, listing.origins);
-        merged.fences.extend(listing.fences);
+        merged.records.extend(listing.records);
         merged.unlisted.extend(listing.unlisted);
         for object in listing.objects {
             let state = (object.name.lineage, object.name.last);

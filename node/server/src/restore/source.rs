@@ -9,7 +9,7 @@ use futures::stream::BoxStream;
 use seawall_proto::object_name::ObjectName;
 use seawall_proto::position::{Lineage, Position, Txid};
 
-use super::ancestry::{Ancestry, Fences, Origins, line_of};
+use super::ancestry::{Ancestry, Origins, RecordNumbers, line_of};
 use super::options::When;
 use super::plan;
 
@@ -61,8 +61,8 @@ pub struct Listing {
     pub head_is_stale: bool,
     /// The origins of the lineages, as far as they are known.
     pub origins: Origins,
-    /// For each destination that was listed, the fences after which the lineages began.
-    pub fences: Vec<Fences>,
+    /// For each destination that was listed, the records with which the lineages began.
+    pub records: Vec<RecordNumbers>,
     /// Which places could not be listed, and why.
     pub unlisted: Vec<String>,
     /// What could not be read, and other warnings.
@@ -77,7 +77,7 @@ impl Listing {
 
     /// What is known about the origins of the lineages.
     pub(super) fn ancestry(&self) -> Ancestry<'_> {
-        Ancestry { objects: &self.objects, origins: &self.origins, fences: &self.fences }
+        Ancestry { objects: &self.objects, origins: &self.origins, records: &self.records }
     }
 
     /// The newest txid of `lineage` that an object names.
@@ -97,7 +97,7 @@ impl Listing {
     }
 
     /// The newest lineage by `when`; if none had begun, the newest of all.
-    pub(crate) fn newest(&self, when: When) -> Option<Lineage> {
+    pub fn newest(&self, when: When) -> Option<Lineage> {
         self.lineages_by(when).pop().or_else(|| self.lineages().pop())
     }
 

@@ -95,6 +95,10 @@ impl http_body::Body for GuardedAnswer {
         }
         let frame = ready!(Pin::new(inner).poll_frame(cx));
         let is_data = frame.as_ref().is_some_and(|frame| frame.as_ref().is_ok_and(Frame::is_data));
+        // The request may have noticed the revocation first, and the service has then ended as if nothing were wrong.
+        if !is_data && let Some(status) = this.caller.revoked().now_or_never() {
+            return this.end(&status);
+        }
         if is_data && !this.caller.has_asked() {
             tracing::error!("a call was answered without an authorisation check");
             return this.end(&Status::internal("the service did not check whether the caller may read this"));

@@ -219,6 +219,8 @@ impl Shared {
             provenance,
             displaced_copy,
             judged,
+            is_forced: request.is_forced,
+            is_chosen: request.new_lineage,
         };
         let command = v1::Command { command: Some(v1::command::Command::Claim(claim)) };
         match self.replica.propose(command, Bytes::new()).await {

@@ -29,6 +29,4 @@ pub(super) struct Context {
     pub(super) request_snapshot: RequestSnapshot,
     /// Where databases are restored to for integrity checks.
     pub(super) scratch: PathBuf,
-    /// Whether the cluster sets fences, and looks for those of others.
-    pub(super) uses_fences: bool,
 }

@@ -77,7 +77,7 @@ impl Look<'_> {
             competing.filter(|description| !description.starts_with(&format!("{own}:"))).collect()
         } else {
             let period = self.context.destinations[self.number].named.verification.interval?;
-            let others = rivals.in_the_way((view.origin.parent, self.context.uses_fences), period, Instant::now());
+            let others = rivals.in_the_way(view.origin.parent, period, Instant::now());
             others.iter().map(|other| format!("lineage {other}")).collect()
         };
         (!others.is_empty() && !mutant("other-cluster-not-reported")).then(|| {

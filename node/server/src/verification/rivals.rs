@@ -41,22 +41,13 @@ impl Rivals {
         has_changed
     }
 
-    /// Those that seem to be in the way of the cluster's own lineage, which continues `parent`: they are later than
-    /// that one, or have grown within `period`. Among machines that use fences, taking over is routine, and settles it.
-    pub(super) fn in_the_way(
-        &self,
-        (parent, uses_fences): (Option<v1::State>, bool),
-        period: Duration,
-        now: Instant,
-    ) -> Vec<Lineage> {
+    /// Those that seem to be in the way of the cluster's own lineage, which continues `parent`: they are earlier,
+    /// have grown within `period`, and the cluster did not restore their newest state. The records tell of later ones.
+    pub(super) fn in_the_way(&self, parent: Option<v1::State>, period: Duration, now: Instant) -> Vec<Lineage> {
         let parent = parent.unwrap_or_default();
         let is_in_the_way = |other: &Lineage| {
             let is_alive = self.grown.get(other).is_some_and(|at| now - *at <= period);
-            if uses_fences {
-                is_alive && !parent.fenced && Some(*other) < self.own
-            } else {
-                is_alive || other.0 > parent.lineage
-            }
+            is_alive && !parent.fenced && Some(*other) < self.own
         };
         self.seen.iter().flat_map(BTreeMap::keys).copied().filter(is_in_the_way).collect()
     }
@@ -79,10 +70,7 @@ mod tests {
         let now = Instant::from_nanos(seconds * 1_000_000_000);
         let has_changed = rivals.observe(&objects.iter().map(name).collect::<Vec<_>>(), Lineage(5), now);
         let parent = Some(v1::State { lineage: 2, fenced, ..v1::State::default() });
-        (
-            has_changed,
-            rivals.in_the_way((parent, fenced), Duration::from_secs(10), now).iter().map(|other| other.0).collect(),
-        )
+        (has_changed, rivals.in_the_way(parent, Duration::from_secs(10), now).iter().map(|other| other.0).collect())
     }
 
     #[test]
@@ -101,15 +89,15 @@ mod tests {
         look(rivals, 1, false, &[(2, 5), (3, 1), (7, 2)]);
         let parent = Some(v1::State { lineage: 2, ..v1::State::default() });
         assert_eq!(
-            rivals.in_the_way((parent, true), Duration::from_secs(10), Instant::from_nanos(2_000_000_000)),
+            rivals.in_the_way(parent, Duration::from_secs(10), Instant::from_nanos(2_000_000_000)),
             [Lineage(2)]
         );
     }
 
     #[test]
-    fn a_later_lineage_is_in_the_way_unless_fences_settle_it() {
+    fn no_lineage_is_in_the_way_of_one_that_restored_its_newest_state() {
         let rivals = &mut Rivals::default();
-        assert_eq!(look(rivals, 0, false, &[(2, 4), (3, 1), (7, 1)]).1, [3, 7]);
+        look(rivals, 0, true, &[(2, 4), (3, 1), (7, 1)]);
         assert_eq!(look(rivals, 1, true, &[(2, 5), (3, 2), (7, 1)]).1, [0; 0]);
         assert_eq!(look(rivals, 20, false, &[(2, 5)]), (true, vec![]), "somebody has deleted them");
     }

@@ -55,20 +55,18 @@ pub struct Verifier {
 
 impl Verifier {
     /// Verifies `destinations` while the node of `replica` leads. Databases that SQLite should check are restored into
-    /// `scratch`. Whatever an earlier process left there is deleted. If the cluster `uses_fences`, those tell it of its
-    /// successors.
+    /// `scratch`. Whatever an earlier process left there is deleted.
     pub async fn start(
         destinations: Destinations,
         replica: Replica,
         images: ImageStore,
         request_snapshot: RequestSnapshot,
         scratch: PathBuf,
-        uses_fences: bool,
     ) -> Self {
         if let Err(error) = integrity::clear(&scratch, "").await {
             tracing::warn!(%error, "cannot delete leftovers of integrity checks");
         }
-        let context = Context { replica, images, destinations: Vec::new(), request_snapshot, scratch, uses_fences };
+        let context = Context { replica, images, destinations: Vec::new(), request_snapshot, scratch };
         Self { _task: spawn_owned(supervise(Arc::new(context), destinations)) }
     }
 }

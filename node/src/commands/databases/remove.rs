@@ -29,8 +29,8 @@ pub(super) struct RemoveArgs {
     /// How long to wait before removing it, at most a year. Until then, --cancel or shipping it again keeps it.
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, default_value = "24h")]
     after: Duration,
-    /// Also delete the backups that the cluster uploaded to its destinations. History from before the cluster stays
-    /// there.
+    /// Also delete its whole history at the destinations. Where another cluster has taken it over, only delete what
+    /// this one uploaded.
     #[arg(long)]
     at_destinations: bool,
     /// Cancel the removal, and keep the database.

@@ -317,8 +317,11 @@ fn list(inner: &Inner, query: &BTreeMap<String, String>) -> Response {
     let after = query.get("pageToken").map(String::as_str).unwrap_or_default();
     let mut found = inner.objects.iter().filter(|(name, _)| name.starts_with(prefix) && name.as_str() > after);
     let page: Vec<_> = found.by_ref().take(PAGE).collect();
-    let items: Vec<Value> =
-        page.iter().map(|(name, object)| json!({ "name": name, "size": object.content.len().to_string() })).collect();
+    let now = seawall_server::restore::show_time(seawall_host::time::UnixMillis::now());
+    let items: Vec<Value> = page
+        .iter()
+        .map(|(name, object)| json!({ "name": name, "size": object.content.len().to_string(), "updated": now }))
+        .collect();
     let mut answer = json!({});
     // An empty page has no `items` at all.
     if !items.is_empty() {

@@ -100,7 +100,11 @@ async fn creates_reads_lists_and_deletes(destination: &dyn Destination) {
     assert_eq!(names(destination, "none/").await, Vec::<String>::new());
     assert_eq!(names(destination, "").await.len(), 6);
     let sized = destination.list("app/@1/0/0").await.unwrap();
-    assert_eq!(sized, [ListedObject { name: name.to_owned(), size: 5 }]);
+    let [ListedObject { name: listed, size: 5, modified: Some(modified) }] = &sized[..] else { panic!("{sized:?}") };
+    assert_eq!(listed, name);
+    // Wrong units or time zones are off by more.
+    let age = seawall_host::time::UnixMillis::now().0 - modified.0;
+    assert!(age.abs() < 1_800_000, "{age} ms");
 
     // Deletion is idempotent.
     destination.delete("app/@2/0/e").await.unwrap();

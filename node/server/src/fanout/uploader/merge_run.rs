@@ -34,7 +34,7 @@ impl Uploader {
         let outcome = Arc::new(Mutex::new(None));
         let lineage = self.progress.lineage;
         let after = self.progress.marks.of(level).unwrap_or_default().position(lineage);
-        let merge = Merge { level, after, at_least, fence: self.recorded_origin.fence };
+        let merge = Merge { level, after, at_least };
         let (context, slot) = (self.context.clone(), Arc::clone(&outcome));
         let work = async move {
             let result = upload_merged(&context, merge).await;
@@ -51,12 +51,16 @@ impl Uploader {
     }
 
     /// Handles the result of a snapshot or merged object.
-    pub(super) fn finish_merge(&mut self) {
+    pub(super) async fn finish_merge(&mut self) {
         let Some(run) = &self.merge else { return };
         let Some(result) = run.outcome.lock().take() else { return };
         let (level, begun, bytes_before) = (run.level, run.begun, run.bytes_before);
         let is_snapshot = level == Level::Snapshot;
         self.merge = None;
+        let result = match result {
+            Ok(uploaded) => self.confirm().await.map(|()| uploaded),
+            failed => failed,
+        };
         let attempts = if is_snapshot { &mut self.snapshot_attempts } else { &mut self.merge_attempts };
         let target = Arc::clone(&self.context.target);
         let (position, bytes) = match result {
@@ -74,6 +78,7 @@ impl Uploader {
         };
         if is_snapshot {
             self.progress = self.progress.after_snapshot(position, begun, bytes_before);
+            self.lacks_base = false;
             sometimes("snapshot uploaded");
         } else {
             self.progress = self.progress.after_merged(level, position, bytes, begun);

@@ -1,25 +1,18 @@
 //! What an uploader checks and records at its destination before it uploads.
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use seawall_destination::DestinationError;
 use seawall_host::probe::sometimes;
-use seawall_host::time::{self, Instant};
 use seawall_replica::state::DatabaseView;
 
 use super::Uploader;
-use crate::fanout::fence::FenceStatus;
+use crate::fanout::destinations::agreed_progress;
 use crate::fanout::handovers;
 use crate::fanout::origin::{Introduction, leads_to, record_origin};
 use crate::fanout::registry::RecordedOrigin;
+use crate::fanout::taking::Aim;
 use crate::fanout::upload::UploadError;
-
-/// Fences are looked for after each upload. After a pause of this length, a single machine also does so before the next
-/// one: what it uploaded would mix with the history of a copy that was started meanwhile.
-const FENCE_AGE: Duration = Duration::from_secs(2);
-/// How long a machine that has moved waits before its first upload. If there is a copy at the old place, this is enough
-/// for the upload that it may just have begun, after which it notices the new fence.
-const MOVING_TIME: Duration = Duration::from_secs(4);
 
 impl Uploader {
     /// Holds uploads back while any destination has a newer state than the recovered cluster. They would make the older
@@ -37,24 +30,94 @@ impl Uploader {
         }
     }
 
-    /// Whether a copy of this machine was started elsewhere. Looks only if nobody has looked for a while.
-    pub(super) async fn is_replaced(&mut self) -> bool {
-        let RecordedOrigin { lineage, fence, fence_seen, .. } = self.recorded_origin;
-        let is_recent = fence_seen.is_some_and(|seen| seen.elapsed() < FENCE_AGE);
-        if self.context.options.place == 0 || lineage != self.progress.lineage || is_recent {
-            return false;
-        }
-        // If the destination does not answer, the upload will fail, too.
-        if self.context.check_fence(fence, lineage).await.is_ok() {
-            self.recorded_origin.fence_seen = Some(Instant::now());
-        }
-        self.context.target.state().is_replaced
+    /// Whether the next object may be uploaded now. This takes the database first, as far as `aim` says. False also
+    /// after a change of the standing, on which the uploader has to decide again.
+    pub(super) async fn may_upload(&mut self, aim: Aim) -> bool {
+        let checked = async {
+            self.context.limits.check_recovery(&self.context.log.cluster_uuid()).await?;
+            let Some(view) = self.context.log.database(&self.context.target.database) else { return Ok(true) };
+            if self.context.target.state().fenced.is_some() {
+                return Ok(true);
+            }
+            let limits = Arc::clone(&self.context.limits);
+            let _turn = limits.uploads.acquire().await;
+            if self.tenure.suffices(&self.context, &view, aim) {
+                return if self.tenure.is_old(&self.context) { self.is_still_held().await } else { Ok(true) };
+            }
+            self.take(&view, aim).await?;
+            Ok(self.tenure.number().is_some())
+        };
+        checked.await.map_err(|error: DestinationError| self.cannot_prepare(&error.into())).unwrap_or(false)
     }
 
-    /// Whether nothing may be uploaded, because these nodes were given up, or the destination cannot say.
-    pub(super) async fn is_locked_out(&mut self) -> bool {
-        let checked = self.context.limits.check_recovery(&self.context.log.cluster_uuid()).await;
-        checked.map_err(|error| self.cannot_prepare(&error.into())).is_err()
+    /// Finds out whether what was uploaded counts. If not, the uploader is fenced afterwards.
+    ///
+    /// # Errors
+    /// The destination's.
+    pub(super) async fn confirm(&mut self) -> Result<(), UploadError> {
+        if self.context.target.state().fenced.is_none()
+            && !self.is_still_held().await?
+            && let Some(view) = self.context.log.database(&self.context.target.database)
+        {
+            self.take(&view, self.aim).await?;
+            // The destination may have lost more than the record. What was uploaded counts once that is known.
+            if self.tenure.number().is_some() {
+                self.introduce().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the record. If it is lost, the destination has to be judged again.
+    async fn is_still_held(&mut self) -> Result<bool, DestinationError> {
+        let is_held = self.tenure.confirm(&self.context).await?;
+        if !is_held {
+            self.recorded_origin = RecordedOrigin::default();
+        }
+        Ok(is_held)
+    }
+
+    /// Looks at the records although no upload needs that: to use a mandate, or to see whether the generation that has
+    /// the database gives it back, if this one `is_fenced`.
+    pub(super) async fn look_at_records(&mut self, is_fenced: bool) {
+        let Some(view) = self.context.log.database(&self.context.target.database) else { return self.wait(None).await };
+        let limits = Arc::clone(&self.context.limits);
+        let _turn = limits.uploads.acquire().await;
+        let looked = async {
+            self.take(&view, if is_fenced { self.aim } else { Aim::Look }).await?;
+            // What was uploaded while it was fenced counts now, and the cluster remembers that a mandate is used.
+            if self.tenure.number().is_some() && (is_fenced || view.forced_in.0 > 0) && !self.progress.is_nothing() {
+                self.introduce().await?;
+                self.report(self.progress, true);
+            }
+            Ok::<_, UploadError>(())
+        };
+        if let Err(error) = looked.await {
+            self.looks.failed();
+            self.failed(&error, "a look at the records");
+            self.tenure.forgo_mandate(&self.context, agreed_progress(&view, &limits.destination));
+        }
+    }
+
+    /// Takes the database as far as `aim` says, and tells others if another generation has it, or has given it back.
+    async fn take(&mut self, view: &DatabaseView, aim: Aim) -> Result<(), DestinationError> {
+        let fenced = self.tenure.take(&self.context, view, aim).await?;
+        let target = &self.context.target;
+        let before = std::mem::replace(&mut target.state().fenced, fenced.clone());
+        match (before.map(|before| before.message), &fenced) {
+            (before, Some(fenced)) if before.as_ref() != Some(&fenced.message) => tracing::error!("{}", fenced.message),
+            (Some(_), None) => {
+                tracing::info!("the backup of {} to `{}` goes on from here", target.database, target.destination)
+            }
+            _ => {}
+        }
+        if fenced.is_some() {
+            self.looks.failed()
+        } else {
+            self.looks.succeeded()
+        }
+        self.context.registry.fenced_off.notify_waiters();
+        Ok(())
     }
 
     /// Whether the destination has nothing of the lineage, not even its origin.
@@ -76,28 +139,25 @@ impl Uploader {
     /// Records at the destination where the lineage comes from.
     pub(super) async fn record_origin(&mut self) {
         let limits = Arc::clone(&self.context.limits);
-        let Ok(turn) = limits.uploads.acquire().await else { return };
-        let target = Arc::clone(&self.context.target);
-        let lineage = self.progress.lineage;
-        match record_origin(&self.context.log, &limits.destination, &target.database, &self.context.options).await {
-            Ok(Introduction { fence_status: Some(FenceStatus::Moved(_)), .. }) => {
-                drop(turn);
-                time::sleep(MOVING_TIME).await;
-            }
-            Ok(Introduction { fence_status, is_useless, hashed_bytes, copy }) => {
-                limits.succeeded();
-                let fence = fence_status.as_ref().map(FenceStatus::own);
-                self.recorded_origin =
-                    RecordedOrigin { lineage, fence, fence_seen: Some(Instant::now()), hashed_bytes, copy };
-                if is_useless {
-                    self.begin_again();
-                }
-                if let Some(FenceStatus::FencedOff(by, _)) = fence_status {
-                    self.context.fenced_off(&by, lineage);
-                }
-            }
-            Err(error) => self.cannot_prepare(&error),
+        let Ok(_turn) = limits.uploads.acquire().await else { return };
+        if let Err(error) = self.introduce().await {
+            self.cannot_prepare(&error);
         }
+    }
+
+    /// The same, for a caller that has its turn.
+    async fn introduce(&mut self) -> Result<(), UploadError> {
+        let (context, lineage) = (&self.context, self.progress.lineage);
+        let (named, record) = (&context.limits.destination, self.tenure.number().unwrap_or(0));
+        let Introduction { is_useless, has_earlier, hashed_bytes, copy } =
+            record_origin(&context.log, named, &context.target.database, record).await?;
+        context.limits.succeeded();
+        self.recorded_origin = RecordedOrigin { lineage, has_earlier, hashed_bytes, copy };
+        if is_useless {
+            self.lacks_base = true;
+            self.begin_again();
+        }
+        Ok(())
     }
 
     /// Records at the destination that the cluster follows another copy of the database, before any of its commits.

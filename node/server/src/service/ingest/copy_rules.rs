@@ -182,6 +182,7 @@ mod tests {
             agent_label: "one:/app.db".to_owned(),
             file: file(1, copy),
             displaced_copy: 6,
+            forced_in: Epoch(0),
             claimed_at: 1,
             destinations: BTreeMap::new(),
             verifications: BTreeMap::new(),

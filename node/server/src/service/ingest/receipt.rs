@@ -61,7 +61,8 @@ impl Shared {
         if !unknown.errors.is_empty() {
             return Ok(Outcome::Receipt(unknown));
         }
-        let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.into());
+        let began = Instant::now();
+        let deadline = began + Duration::from_millis(request.timeout_ms.into());
         let mut seen = 0;
         let (mut is_asked_for, mut is_over) = (false, false);
         loop {
@@ -78,15 +79,19 @@ impl Shared {
             let errors = |name: &str| self.fanout.last_error(&database, name);
             let mut receipt = receipt(Some(&view), lineage, txid, &wanted, errors);
             // Whoever took over at one destination may not have read the others.
-            let is_fenced_off = self.fanout.is_fenced_off(&database, &wanted);
+            let fenced = if wanted.is_empty() { Vec::new() } else { self.fanout.fenced_at(&database) };
             let is_anywhere = receipt.destinations.values().any(|has| *has >= txid.0);
-            receipt.reached |= request.until_safe && is_anywhere && !is_fenced_off;
-            if receipt.reached || is_fenced_off || is_over {
+            receipt.reached = (receipt.reached || request.until_safe && is_anywhere) && fenced.is_empty();
+            // The other machine may have given the database back since the uploader last looked.
+            let is_refused = fenced.iter().any(|(_, fenced)| fenced.seen >= began);
+            if receipt.reached || is_refused || is_over {
+                receipt.errors.extend(fenced.into_iter().map(|(name, fenced)| (name, fenced.message)));
                 return Ok(Outcome::Receipt(receipt));
             }
             if !is_asked_for && view.head.lineage == lineage.0 && view.head.txid >= txid.0 {
                 is_asked_for = true;
-                self.fanout.close_window(&database, txid, &wanted);
+                let fenced = fenced.into_iter().map(|(name, _)| name);
+                self.fanout.close_window(&database, txid, &fenced.chain(wanted.iter().cloned()).collect::<Vec<_>>());
             }
             match time::timeout_at(deadline, select(pin!(self.replica.changed(seen)), pin!(fenced_off))).await {
                 Ok(Either::Left((counter, _))) => seen = counter,
@@ -122,6 +127,7 @@ mod tests {
             epoch: Epoch(1),
             agent_id: 1,
             agent_label: String::new(),
+            forced_in: Epoch(0),
             claimed_at: 0,
             file: None,
             displaced_copy: 0,

@@ -59,6 +59,7 @@ fn config(directory: &Path, id: u64, members: &[MemberConfig], upload_interval: 
         members: members.to_vec(),
         follows_lists: false,
         witness: false,
+        takeover: None,
         disk: DiskConfig::default(),
         destinations: vec![destination],
         security: NodeSecurity::default(),

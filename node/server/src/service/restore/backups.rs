@@ -7,7 +7,7 @@ use futures::future::join_all;
 use seawall_destination::{Destination, NamedDestination};
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::object_name::{FENCES, ObjectName};
+use seawall_proto::object_name::{GENERATIONS, ObjectName};
 use seawall_proto::v1::ListBackupsResponse;
 
 use super::RestoreService;
@@ -39,7 +39,7 @@ impl RestoreService {
     ) -> Result<Listed, String> {
         // Otherwise, a restore of many databases would wait the full time again for each.
         if self.hangs.lock().is_suspect(&named.name, Instant::now()) {
-            let few = format!("{name}/{FENCES}");
+            let few = format!("{name}/{GENERATIONS}");
             let probed = time::timeout(PROBE_TIMEOUT, named.destination.list(&few)).await;
             probed.map(drop).map_err(|time::Elapsed| "it still does not answer")?;
         }

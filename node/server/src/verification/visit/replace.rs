@@ -25,7 +25,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Visit<'_> {
     /// Stores the origin of the cluster's lineage again if it is lost: without it, a restore takes the lineage for a
-    /// fork. Returns `listing`, or a new one that has it. The number of its fence is not known any more.
+    /// fork. Returns `listing`, or a new one that has it.
     pub(super) async fn replace_origin(&mut self, listing: Listing) -> Result<Listing, VerifyError> {
         let (named, lineage) = (&self.context.destinations[self.number].named, self.expected.lineage);
         if self.expected.watermark == Txid::NONE || mutant("lost-origin-not-replaced") {
@@ -42,7 +42,8 @@ impl Visit<'_> {
         let others: Vec<_> = listing.objects.iter().map(|it| it.name).filter(|name| name.lineage != lineage).collect();
         let origin = origin_among(&self.context.replica, &*named.destination, self.database, self.view, &others);
         // If the parent is known, its objects must not count: they may be newer than this lineage by now.
-        let origin = v1::Origin { parent: self.view.origin.parent.or(origin.parent), ..origin };
+        let held = self.view.destinations.get(&named.name).and_then(|progress| progress.held).unwrap_or_default();
+        let origin = v1::Origin { parent: self.view.origin.parent.or(origin.parent), record: held.number, ..origin };
         let origin = with_true_parent(&self.context.replica, named, self.database, self.view, origin);
         let origin = origin.await.map_err(failed)?;
         let creation = store_origin(&*named.destination, self.database, lineage, &origin).await.map_err(failed)?;

@@ -66,7 +66,7 @@ impl TestDestination {
     /// All segments at the destination.
     pub fn objects(&self) -> BTreeMap<String, Bytes> {
         let all = self.0.lock().objects.clone().into_iter();
-        all.filter(|(name, _)| !name.ends_with("/origin") && !name.contains("/hashes/")).collect()
+        all.filter(|(name, _)| name.ends_with(".seg")).collect()
     }
 
     /// Whether there is an object with `part` in its name, whatever it holds.
@@ -178,7 +178,11 @@ impl Destination for TestDestination {
         let mut state = self.0.lock();
         state.requests += 1;
         let objects = state.objects.iter().filter(|(name, _)| name.starts_with(prefix));
-        let listed = objects.map(|(name, content)| ListedObject { name: name.clone(), size: content.len() as u64 });
+        let listed = objects.map(|(name, content)| ListedObject {
+            name: name.clone(),
+            size: content.len() as u64,
+            modified: None,
+        });
         Ok(listed.collect())
     }
 

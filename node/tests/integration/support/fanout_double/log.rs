@@ -347,7 +347,8 @@ impl Drop for TestPin {
 
 impl CommittedLog for TestLog {
     fn cluster_uuid(&self) -> Bytes {
-        Bytes::from_static(b"the only cluster")
+        // Tests play another cluster as a log with another lineage.
+        u128::from(self.state.lock().lineage.0 << 16).to_be_bytes().to_vec().into()
     }
 
     fn databases(&self) -> Vec<DatabaseName> {
@@ -385,6 +386,7 @@ impl CommittedLog for TestLog {
             epoch: Epoch(1),
             agent_id: 1,
             agent_label: String::new(),
+            forced_in: Epoch(0),
             claimed_at: 0,
             file: None,
             displaced_copy: 0,
