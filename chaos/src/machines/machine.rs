@@ -48,6 +48,8 @@ pub(super) struct Role<'a> {
     pub(super) writers: &'a [&'a str],
     /// It is asked for each of these again and again.
     pub(super) receipts: &'static [&'static str],
+    /// Its application is started with `--take-over`.
+    pub(super) takes_over: bool,
 }
 
 /// One machine. When it is dropped, everything on it is killed; its disk stays.
@@ -74,7 +76,7 @@ impl Machine {
     ) -> anyhow::Result<Self> {
         let plan = stage.scenario().applications.first().context("somebody has to write")?;
         let writers: &[&str] = if receipts.is_empty() { &[] } else { &[&name] };
-        Self::in_role(stage, &name, host, Role { database: &plan.database, writers, receipts })
+        Self::in_role(stage, &name, host, Role { database: &plan.database, writers, receipts, takes_over: false })
     }
 
     /// The same in any role. It has the disk of an earlier machine of this name, if there was one.
@@ -103,6 +105,7 @@ impl Machine {
         let (tool, recorder, begun) = (stage.tool().clone(), stage.recorder().clone(), has_begun.clone());
         let (log, label, home) = (directory.join(format!("{name}.log")), name.clone(), disk.clone());
         let address = host.address().to_string();
+        let run: &[&str] = if role.takes_over { &["run", "--take-over", "--"] } else { &["run", "--"] };
         let service = Service::new(name, host.clone(), stage.recorder().clone(), move || {
             let launch = match &begun {
                 None => Launch::new(&label, tool.program(), &log).arguments(["run"]),
@@ -115,7 +118,7 @@ impl Machine {
                         recorder.record(told(name.clone(), database.clone(), line));
                         begun.fetch_or(has_begun, Ordering::Relaxed);
                     })?;
-                    launch.under(tool.program(), ["run", "--"])
+                    launch.under(tool.program(), run.iter().copied())
                 }
             };
             let launch = launch.directory(&home).environment("SEAWALL_MACHINE", &address);

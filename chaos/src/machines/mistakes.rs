@@ -63,12 +63,12 @@ pub(super) fn play(stage: &Stage, span: Duration, say: Say<'_>) -> anyhow::Resul
 }
 
 impl Mistake<'_> {
-    /// A standby starts the application too, and takes the database over from the machine that still writes it.
+    /// A standby starts the application too, with `--take-over`, while another machine still writes the database.
     fn take_over(&self) -> anyhow::Result<()> {
         let (stage, database) = (self.stage, "taken");
         let keys = keys_of([1, 2].map(|host| self.address(host)).into_iter().collect::<Result<_, _>>()?);
         let writers = ["live", "repaired"];
-        let role = Role { database, writers: &writers, receipts: &[] };
+        let role = Role { database, writers: &writers, receipts: &[], takes_over: false };
         let live = Machine::in_role(stage, "live", stage.machine_host(1)?, role)?;
         let standby = Machine::in_role(stage, "repaired", stage.machine_host(2)?, Role { writers: &[], ..role })?;
         create_database(&live.database())?;
@@ -83,7 +83,8 @@ impl Mistake<'_> {
             lull.execute_batch("BEGIN IMMEDIATE")?;
             wait_for_receipt(stage, &live, Instant::now());
             standby.service.stop();
-            let repaired = Machine::in_role(stage, "repaired", stage.machine_host(2)?, role)?;
+            let repaired =
+                Machine::in_role(stage, "repaired", stage.machine_host(2)?, Role { takes_over: true, ..role })?;
             repaired.configure(stage, &others)?;
             repaired.service.start()?;
             repaired.wait_for_application(stage);
@@ -143,7 +144,7 @@ impl Mistake<'_> {
                 keys_of([self.address(3)?, self.address(4)?, format!("{}:7400", stage.operator().address())].into());
             machine.configure(stage, &(keys.clone() + &views.keys()?))?;
             // Without it nothing would be shipped, which is a problem by itself.
-            let role = Role { database: &machine.syncs.database, writers: &[], receipts: &[] };
+            let role = Role { database: &machine.syncs.database, writers: &[], receipts: &[], takes_over: false };
             let second = Machine::in_role(stage, "companion", stage.machine_host(4)?, role)?;
             second.configure(stage, &(keys + &views.alerts()?))?;
             second.service.start()?;
@@ -169,7 +170,7 @@ impl Mistake<'_> {
 
     /// A machine on this host, with a database of the same name.
     fn single(&self, name: &str, host: usize) -> anyhow::Result<Machine> {
-        let role = Role { database: name, writers: &[name], receipts: &[] };
+        let role = Role { database: name, writers: &[name], receipts: &[], takes_over: false };
         let machine = Machine::in_role(self.stage, name, self.stage.machine_host(host)?, role)?;
         create_database(&machine.database())?;
         Ok(machine)

@@ -78,8 +78,7 @@ impl RunningAgent {
     ) -> Result<Self, CommandError> {
         let is_forced = *take_over;
         // Nobody else can ship to a single machine: an agent that it still knows is the previous one, which has died.
-        // Among several, the one that runs the application ships, provided that its copy continues the newest state.
-        let take_over = *take_over || placement == Placement::SingleMachine || has_application;
+        let take_over = *take_over || placement == Placement::SingleMachine;
         let (databases, searches) = databases_of(&config, take_over, new_lineage);
         let client = Client::open(&config.client).await?;
         let failure = |error: &dyn std::fmt::Display| CommandError::failure(error.to_string());

@@ -21,11 +21,7 @@ pub(super) struct ClaimArgs {
 impl ClaimArgs {
     /// Refuses names that no database in `config` can have.
     pub(super) fn check(&self, config: &AgentConfig) -> Result<(), CommandError> {
-        let is_known = |name: &DatabaseName| {
-            config.databases.iter().any(|database| database.name == *name)
-                || config.searches.iter().any(|search| search.may_find(name))
-        };
-        let Some(name) = self.new_lineage.iter().find(|name| !is_known(name)) else { return Ok(()) };
+        let Some(name) = self.new_lineage.iter().find(|name| !config.may_have(name)) else { return Ok(()) };
         Err(CommandError::usage(format!("--new-lineage {name}: no database with this name is configured")))
     }
 }

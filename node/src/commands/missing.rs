@@ -1,5 +1,6 @@
 //! Restores databases that are missing before the application starts: its disk may be new.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use seawall_agent::label_of;
 use seawall_destination::Identities;
 use seawall_host::disk;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::v1::Origin;
+use seawall_proto::v1::{GetStatusResponse, Origin};
 use seawall_server::fanout::{Inherited, Successor};
 use seawall_server::node::Node;
 use seawall_server::restore::{Outcome, RestoreError, RestoreOptions, When, restore};
@@ -38,11 +39,15 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Restores every missing database that has a backup, to its newest state. On a single machine, a deleted database that
 /// only a pattern would find stays deleted, unless its whole directory is gone. `identities` decrypt backups.
 ///
+/// `machines` is the status of the cluster; empty for a single machine.
+///
 /// Fails before it restores anything if a file is out of date, unless its database is in `new_lineage`. Returns the
-/// databases that only their content speaks for.
+/// databases that must be claimed before the application starts: those that come from another machine, and those that
+/// only their content speaks for.
 pub(super) async fn restore_missing(
     config: &RunConfig,
     node: &Node,
+    machines: &GetStatusResponse,
     identities: Option<Identities>,
     ClaimArgs { take_over, new_lineage }: &ClaimArgs,
 ) -> Result<Vec<DatabaseName>, CommandError> {
@@ -64,14 +69,21 @@ pub(super) async fn restore_missing(
         others = kept;
     }
     let unchosen = wanted.iter().chain(&others).filter(|database| !new_lineage.contains(&database.name));
-    let Findings { known_by_content, replaceable } = refuse_left_behind(node, unchosen, is_current).await?;
+    let Findings { known_by_content: mut to_claim, replaceable } =
+        refuse_left_behind(node, unchosen, is_current).await?;
     wanted.extend(others.into_iter().filter(|database| replaceable.contains(&database.name)));
     patience = patience.min(RESPONSE_TIMEOUT);
     let successor = node.successor().forced(*take_over);
+    let shipped = machines.databases.iter().filter(|it| it.head.as_ref().is_some_and(|head| head.txid > 0));
+    let shippers: BTreeMap<&str, &str> = shipped.map(|it| (it.name.as_str(), it.agent.as_str())).collect();
     for DatabaseConfig { path, name } in &wanted {
         let is_there = disk::exists(path).await.map_err(|error| failure(&error))?;
         // A file that can't be read is left alone.
-        if !is_there || replaceable.contains(name) || is_blank(path).await.unwrap_or(false) {
+        let is_missing = !is_there || replaceable.contains(name) || is_blank(path).await.unwrap_or(false);
+        if shippers.get(name.as_str()).is_some_and(|shipper| is_missing || *shipper != label_of(path)) {
+            to_claim.push(name.clone());
+        }
+        if is_missing {
             // A majority of the machines has the newest state, unless one was lost.
             let is_shared = has_others && is_current().await && is_kept(node.replica(), name);
             let mut options = RestoreOptions { force: is_there, ..RestoreOptions::new(followed(path).await) };
@@ -96,7 +108,7 @@ pub(super) async fn restore_missing(
             }
         }
     }
-    Ok(known_by_content)
+    Ok(to_claim)
 }
 
 /// Returns whether there is a backup. The file is written where a link at `path` leads to, which stays.
@@ -190,8 +202,8 @@ mod tests {
         config.machines.as_ref().unwrap().join(&mut config.node, Some(&machines[0]), true).await.unwrap();
         let parts = NodeParts::new(&config.node, SledKv::opener()).unwrap();
         let node = Node::start(config.node.clone(), parts).await.unwrap();
-        let restored =
-            time::timeout(CATCH_UP_TIMEOUT / 2, restore_missing(&config, &node, None, &ClaimArgs::default())).await;
+        let (status, claim) = (GetStatusResponse::default(), ClaimArgs::default());
+        let restored = time::timeout(CATCH_UP_TIMEOUT / 2, restore_missing(&config, &node, &status, None, &claim)).await;
         assert!(restored.is_ok_and(|restored| restored.is_ok()));
     }
 }

@@ -24,6 +24,7 @@ mod former_file;
 mod found_before;
 mod health;
 mod health_view;
+mod held;
 mod history;
 mod holdings_view;
 mod import;

@@ -163,15 +163,17 @@ pub(super) async fn refuse_left_behind(
     )))
 }
 
-/// Waits until the agent has claimed these databases, and fails if it is refused. It compares their content too, so the
-/// application must not write before that.
+/// Waits until the agent has claimed these databases, and fails if it is refused. Their content or another agent may
+/// still speak against that, so the application must not write before.
 pub(super) async fn wait_for_claims(databases: &Databases, names: &[DatabaseName]) -> Result<(), CommandError> {
     let deadline = Instant::now() + CLAIM_TIMEOUT;
+    if !names.is_empty() {
+        tracing::info!(databases = names.len(), "claiming databases before the application starts");
+    }
     for name in names {
-        tracing::info!(database = %name, "comparing the file with the backup before the application starts");
         loop {
             let status = databases.get(name).map(|database| database.status()).unwrap_or_default();
-            if status.state == DatabaseState::Refused {
+            if status.state == DatabaseState::Refused || status.is_held {
                 let cause = status.last_error.unwrap_or_default();
                 return Err(CommandError::failure(format!("the application was not started, because {cause}")));
             } else if status.epoch.0 > 0 {

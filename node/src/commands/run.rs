@@ -12,6 +12,7 @@ use seawall_agent::Placement;
 use seawall_destination::Identities;
 use seawall_host::real::Application;
 use seawall_host::{disk, process};
+use seawall_proto::v1::GetStatusResponse;
 use seawall_server::node::{Node, NodeSizes};
 use seawall_server::security::check_node;
 
@@ -21,6 +22,7 @@ use super::check::print_checked;
 use super::claim_args::ClaimArgs;
 use super::destination_args::read_identities;
 use super::error::CommandError;
+use super::held::refuse_held;
 use super::launch::LaunchArgs;
 use super::missing::restore_missing;
 use super::node;
@@ -211,18 +213,21 @@ async fn start_agent(
     identities: Option<Identities>,
 ) -> Result<RunningAgent, CommandError> {
     let is_alone = config.machines.is_none();
-    let mut known_by_content = Vec::new();
+    let mut to_claim = Vec::new();
     if has_application {
         // This machine's data may be newer than what is at the destinations.
         wait_for_leader(node).await;
-        if is_alone {
+        let machines = if is_alone {
             refuse_replaced(config, node).await?;
-        }
-        known_by_content = restore_missing(config, node, identities, claim).await?;
+            GetStatusResponse::default()
+        } else {
+            refuse_held(&config.agent, node, claim.take_over).await?
+        };
+        to_claim = restore_missing(config, node, &machines, identities, claim).await?;
     }
     let placement = if is_alone { Placement::SingleMachine } else { Placement::AmongMachines };
     let agent = RunningAgent::start(config.agent.clone(), claim, placement, has_application).await?;
-    wait_for_claims(agent.databases(), &known_by_content).await?;
+    wait_for_claims(agent.databases(), &to_claim).await?;
     Ok(agent)
 }
 

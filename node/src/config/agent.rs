@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use schemars::JsonSchema;
 use seawall_agent::{AgentSizes, Search};
 use seawall_host::net::Address;
+use seawall_proto::database_name::DatabaseName;
 use seawall_server::security::ClientSecurity;
 use serde::Deserialize;
 use serde_saphyr::Spanned;
@@ -42,6 +43,12 @@ pub struct AgentConfig {
 }
 
 impl AgentConfig {
+    /// Whether it lists a database with this name, or has a pattern that may find one.
+    pub fn may_have(&self, name: &DatabaseName) -> bool {
+        self.databases.iter().any(|database| database.name == *name)
+            || self.searches.iter().any(|search| search.may_find(name))
+    }
+
     /// Reads a configuration file.
     ///
     /// # Errors

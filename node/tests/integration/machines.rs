@@ -12,6 +12,8 @@ use crate::support::{Process, stdout, wait_for};
 
 const SEED: u64 = 23;
 const TIMEOUT: Duration = Duration::from_secs(90);
+/// The arguments for an application that only says that it was started.
+const APPLICATION: [&str; 4] = ["--", "sh", "-c", "trap exit TERM; echo > started; while :; do sleep 0.05; done"];
 
 /// Simulated machines, each with its own directory. The application is on the first one.
 pub struct Machines {
@@ -81,6 +83,14 @@ impl Machines {
 
     pub fn stop(&mut self, index: usize) {
         assert!(self.running[index].take().unwrap().terminate(TIMEOUT).success(), "{}", self.log_text(index));
+    }
+
+    /// Starts the application on a machine, where it must be refused. Returns the error.
+    fn refusal(&mut self, index: usize, flags: &[&str]) -> String {
+        self.start_with(index, &[flags, &APPLICATION].concat());
+        assert_eq!(self.running[index].take().unwrap().wait(TIMEOUT).code(), Some(1), "{}", self.log_text(index));
+        assert!(!self.folder(index).join("started").exists());
+        self.log_text(index).lines().last().unwrap().to_owned()
     }
 
     fn log(&self, index: usize) -> PathBuf {
@@ -220,10 +230,9 @@ fn an_application_finds_its_databases_on_whichever_machine_it_starts() {
     machines.wait_for_voters(0, &[0, 1, 2]);
     machines.write(20);
 
-    let application = ["--", "sh", "-c", "trap exit TERM; echo > started; while :; do sleep 0.05; done"];
     machines.running[0].take().unwrap().kill();
     machines.running[1].take().unwrap().kill();
-    machines.start_with(1, &application);
+    machines.start_with(1, &APPLICATION);
     wait_for("the application runs on the second", TIMEOUT, || machines.folder(1).join("started").exists());
     assert_eq!(application::read_commits(&machines.folder(1).join("app.db")), 20);
 
@@ -235,7 +244,7 @@ fn an_application_finds_its_databases_on_whichever_machine_it_starts() {
     std::fs::remove_dir_all(machines.folder(0)).unwrap();
     std::fs::create_dir(machines.folder(0)).unwrap();
     std::fs::write(file, yaml).unwrap();
-    machines.start_with(0, &application);
+    machines.start_with(0, &APPLICATION);
     wait_for("the application runs on the first", TIMEOUT, || machines.folder(0).join("started").exists());
     assert_eq!(application::read_commits(&machines.database()), 20);
 }
@@ -249,28 +258,71 @@ fn an_application_takes_its_databases_along_and_does_not_start_on_what_it_left_b
     machines.write(20);
 
     // The first keeps running, with its file.
-    let application = ["--", "sh", "-c", "trap exit TERM; echo > started; while :; do sleep 0.05; done"];
     machines.stop(1);
-    machines.start_with(1, &application);
+    machines.start_with(1, &[&["--take-over"], &APPLICATION[..]].concat());
     wait_for("the application runs on the second", TIMEOUT, || machines.folder(1).join("started").exists());
     application::write(&machines.folder(1).join("app.db"), SEED, Some(5));
     stdout(&machines.command(1, &["sync", "--timeout", "60s", "app"]));
 
     machines.running[0].take().unwrap().kill();
-    machines.start_with(0, &application);
-    wait_for("the first refuses", TIMEOUT, || {
-        machines.log_text(0).contains("app.db is out of date: the newest state of")
-    });
-    assert!(!machines.folder(0).join("started").exists());
+    let refusal = machines.refusal(0, &["--take-over"]);
+    assert!(refusal.contains("app.db is out of date: the newest state of"), "{refusal}");
 
-    machines.running[0].take().unwrap().kill();
     for end in ["", "-wal", "-shm"] {
         let _ = std::fs::remove_file(machines.folder(0).join(format!("app.db{end}")));
     }
-    machines.start_with(0, &application);
+    // An agent that is gone keeps nothing.
+    machines.running[1].take().unwrap().kill();
+    machines.start_with(0, &APPLICATION);
     wait_for("the application runs on the first", TIMEOUT, || machines.folder(0).join("started").exists());
     assert_eq!(application::read_commits(&machines.database()), 25);
     machines.write(1);
+}
+
+#[test]
+fn a_connected_agent_keeps_its_databases_until_somebody_takes_them_over() {
+    let mut machines = Machines::new(3);
+    machines.list(3);
+    (0..3).for_each(|index| machines.start(index));
+    machines.wait_for_voters(0, &[0, 1, 2]);
+    machines.write(20);
+    let writing = Process::new(application::spawn(&machines.database(), SEED), "application");
+
+    machines.stop(1);
+    let refusal = machines.refusal(1, &[]);
+    assert!(refusal.contains("`app` is shipped by another agent") && refusal.contains("machine-0"), "{refusal}");
+    assert!(refusal.contains("stop it there, and start it here once with --take-over"), "{refusal}");
+    assert!(!machines.folder(1).join("app.db").exists(), "nothing was restored");
+
+    writing.kill();
+    machines.write(1);
+    machines.start_with(1, &[&["--take-over"], &APPLICATION[..]].concat());
+    wait_for("the application runs on the second", TIMEOUT, || machines.folder(1).join("started").exists());
+    application::write(&machines.folder(1).join("app.db"), SEED, Some(5));
+    stdout(&machines.command(1, &["sync", "--timeout", "60s", "app"]));
+    let expected = Contents::after(SEED, application::read_commits(&machines.database()) + 5);
+    machines.restored(2, &["--config", "seawall.yml", "--database", "app"]).assert_equals(&expected, "after the move");
+}
+
+#[test]
+fn an_application_that_is_taken_from_a_busy_one_is_backed_up_or_not_started() {
+    let mut machines = Machines::new(3);
+    machines.list(3);
+    (0..3).for_each(|index| machines.start(index));
+    machines.wait_for_voters(0, &[0, 1, 2]);
+    machines.write(20);
+    let _writing = Process::new(application::spawn(&machines.database(), SEED), "application");
+
+    machines.stop(1);
+    machines.start_with(1, &[&["--take-over"], &APPLICATION[..]].concat());
+    let is_started = || machines.folder(1).join("started").exists();
+    wait_for("the application runs, or is refused", TIMEOUT, || {
+        is_started() || machines.log_text(1).contains("the application was not started")
+    });
+    if is_started() {
+        application::write(&machines.folder(1).join("app.db"), SEED, Some(1));
+        stdout(&machines.command(1, &["sync", "--timeout", "60s", "app"]));
+    }
 }
 
 #[test]

@@ -39,12 +39,14 @@ impl Driver {
         request.is_restored_as_newest &= !self.config.trusts_restores;
         loop {
             request.is_superseded = self.superseded == Some(file);
-            let problem = match self.cluster.claim(&request).await {
+            let outcome = self.cluster.claim(&request).await;
+            let is_held = matches!(&outcome, Ok(Outcome::Held(held)) if !held.is_provisional);
+            let problem = match outcome {
                 Ok(Outcome::Granted(granted)) => {
                     (self.take_over, self.new_lineage) = (false, false);
                     self.superseded = None;
                     self.refusals.reset();
-                    self.shared.update(|status| status.epoch = Epoch(granted.epoch));
+                    self.shared.update(|status| (status.epoch, status.is_held) = (Epoch(granted.epoch), false));
                     return Ok(Some(granted));
                 }
                 Ok(Outcome::OtherCopy(other)) => {
@@ -99,6 +101,7 @@ impl Driver {
             };
             request.reached = None;
             self.set(DatabaseState::Claiming, problem);
+            self.shared.update(|status| status.is_held = is_held);
             self.pause(file, random::jitter(CLAIM_PAUSE)).await?;
         }
     }
