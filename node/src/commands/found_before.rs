@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use seawall_agent::Search;
-use seawall_host::disk;
 use seawall_proto::cluster_uuid;
 use seawall_proto::database_name::DatabaseName;
 use seawall_replica::consensus::Replica;
@@ -19,52 +18,37 @@ use crate::config::{DatabaseConfig, RunConfig};
 /// How long each start of a recovered cluster waits for a destination that may have more databases than it knows.
 const RECOVERED_PATIENCE: Duration = Duration::from_secs(10);
 
-/// The databases to restore if they are missing, and those that would stay deleted. `is_known` says whether `replica` is
-/// up to date. If it is not, or knows none because the disk is new, `locations` are asked.
+/// The databases that have a history, and that a pattern would find. `is_known` says whether `replica` is up to date. If
+/// it is not, or knows none because the disk is new, `locations` are asked.
 pub(super) async fn found_before(
     config: &RunConfig,
     replica: &Replica,
     is_known: bool,
     locations: &[BackupLocation],
     patience: &mut Duration,
-) -> Result<(Vec<DatabaseConfig>, Vec<DatabaseConfig>), CommandError> {
-    let has_others = config.machines.is_some();
-    let known = Some(replica.databases()).filter(|names| is_known && !names.is_empty());
-    // A single machine knows only databases that were on this disk. With others, a missing one may have been
-    // created on another machine.
-    let were_here = known.is_some() && !has_others;
-    let is_recovered = known.is_some() && has_others && cluster_uuid::is_recovered(&replica.cluster_uuid());
-    let mut names: BTreeSet<DatabaseName> = match known {
-        Some(names) => names.into_iter().filter(|name| is_kept(replica, name)).collect(),
-        None => {
-            let listed = ask(locations, "databases", patience, async |location| location.databases().await);
-            listed.await?.into_iter().collect()
-        }
-    };
-    if is_recovered {
+) -> Result<Vec<DatabaseConfig>, CommandError> {
+    let list = async |patience: &mut Duration| ask(locations, "databases", patience, BackupLocation::databases).await;
+    let mut names: BTreeSet<DatabaseName> = replica.databases().into_iter().filter(|_| is_known).collect();
+    if names.is_empty() {
+        names.extend(list(patience).await?);
+    } else if config.machines.is_some() && cluster_uuid::is_recovered(&replica.cluster_uuid()) {
         // The node that was left may not have known the newest ones.
         let mut patience = RECOVERED_PATIENCE;
-        let listed = ask(locations, "databases", &mut patience, async |location| location.databases().await).await?;
-        let is_unknown =
-            |name: &DatabaseName| replica.database(name).is_none() && replica.removed_lineages(name).is_empty();
-        names.extend(listed.into_iter().filter(is_unknown));
+        names.extend(list(&mut patience).await?);
     }
-    // The disk with a missing directory may be lost. Elsewhere, a missing file was deleted.
-    let mut lost = Vec::new();
-    for search in &config.agent.searches {
-        if !were_here
-            || !disk::exists(search.directory()).await.map_err(|error| CommandError::failure(error.to_string()))?
-        {
-            lost.push(search.directory());
-        }
-    }
-    let mut found = Vec::new();
     let is_listed = |name: &DatabaseName| config.agent.databases.iter().any(|listed| listed.name == *name);
-    for name in names.into_iter().filter(|name| !is_listed(name)) {
+    names.retain(|name| !(is_listed(name) || is_known && is_removed(replica, name)));
+    let mut found = Vec::new();
+    for name in names {
         let path = found_at(&config.agent.searches, &name, replica, locations, patience).await?;
         found.extend(path.map(|path| DatabaseConfig { path, name }));
     }
-    Ok(found.into_iter().partition(|database| lost.iter().any(|directory| database.path.starts_with(directory))))
+    Ok(found)
+}
+
+/// Whether the cluster has removed the database, or is about to. Destinations may still have its backups.
+fn is_removed(replica: &Replica, name: &DatabaseName) -> bool {
+    replica.database(name).map_or_else(|| !replica.removed_lineages(name).is_empty(), |view| view.removal.is_some())
 }
 
 /// Whether the cluster has the database, and is not about to remove it.

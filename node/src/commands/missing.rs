@@ -36,10 +36,8 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long destinations may take to show who has a database, even after one of them has used up all patience.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Restores every missing database that has a backup, to its newest state. On a single machine, a deleted database that
-/// only a pattern would find stays deleted, unless its whole directory is gone. `identities` decrypt backups.
-///
-/// `machines` is the status of the cluster; empty for a single machine.
+/// Restores every missing database that has a backup, to its newest state. `identities` decrypt backups. `machines` is
+/// the status of the cluster; empty for a single machine.
 ///
 /// Fails before it restores anything if a file is out of date, unless its database is in `new_lineage`. Returns the
 /// databases that must be claimed before the application starts: those that come from another machine, and those that
@@ -61,17 +59,13 @@ pub(super) async fn restore_missing(
     // Without a majority, this takes long.
     let caught_up = OnceCell::new();
     let is_current = async || *caught_up.get_or_init(|| node.replica().catch_up(CATCH_UP_TIMEOUT)).await;
-    let mut others = Vec::new();
     if !config.agent.searches.is_empty() {
         let is_known = !has_others || is_current().await;
-        let (lost, kept) = found_before(config, node.replica(), is_known, &locations, &mut patience).await?;
-        wanted.extend(lost);
-        others = kept;
+        wanted.extend(found_before(config, node.replica(), is_known, &locations, &mut patience).await?);
     }
-    let unchosen = wanted.iter().chain(&others).filter(|database| !new_lineage.contains(&database.name));
+    let unchosen = wanted.iter().filter(|database| !new_lineage.contains(&database.name));
     let Findings { known_by_content: mut to_claim, replaceable } =
         refuse_left_behind(node, unchosen, is_current).await?;
-    wanted.extend(others.into_iter().filter(|database| replaceable.contains(&database.name)));
     patience = patience.min(RESPONSE_TIMEOUT);
     let successor = node.successor().forced(*take_over);
     let shipped = machines.databases.iter().filter(|it| it.head.as_ref().is_some_and(|head| head.txid > 0));

@@ -8,7 +8,7 @@ use rusqlite::config::DbConfig;
 
 use crate::one_machine::{SEED, TIMEOUT, restore, restored, run, sync};
 use crate::support::application::{self, Contents};
-use crate::support::{seawall, stdout, wait_for};
+use crate::support::{seawall, seawall_in, stdout, wait_for};
 
 #[test]
 fn a_deleted_log_is_started_again() {
@@ -63,7 +63,7 @@ fn an_older_file_in_place_of_the_database_is_noticed_and_what_it_lacks_is_kept()
 }
 
 #[test]
-fn a_database_that_was_deleted_stays_deleted_while_the_disk_is_the_same() {
+fn a_database_without_a_file_is_restored_until_it_is_removed() {
     let directory = tempfile::tempdir().unwrap();
     let yaml = "databases: [ \"db/*.db\" ]\ndestinations: [ \"file://../backups\" ]\n";
     let disk = directory.path().join("disk");
@@ -89,11 +89,25 @@ fn a_database_that_was_deleted_stays_deleted_while_the_disk_is_the_same() {
         names.sort();
         names
     };
-    assert_eq!(listed(&disk), ["two.db"]);
-    // After a restart with an empty disk, this is no longer known.
-    std::fs::remove_dir_all(disk.join("db")).unwrap();
+    assert_eq!(listed(&disk), ["one.db", "two.db"]);
+    // The directory is there but empty, as when its disk is not mounted.
+    let empty = || {
+        std::fs::remove_dir_all(disk.join("db")).unwrap();
+        std::fs::create_dir(disk.join("db")).unwrap();
+    };
+    empty();
+    assert_eq!(listed(&disk), ["one.db", "two.db"]);
+    empty();
     std::fs::remove_dir_all(disk.join("seawall-data")).unwrap();
     assert_eq!(listed(&disk), ["one.db", "two.db"]);
+
+    let process = run(&disk, &[]);
+    wait_for("the agent runs", TIMEOUT, || seawall_in(&disk, &["sync", "one.db"]).status.success());
+    std::fs::remove_file(disk.join("db/one.db")).unwrap();
+    let remove = ["databases", "remove", "one.db"];
+    wait_for("the removal is accepted", TIMEOUT, || seawall_in(&disk, &remove).status.success());
+    assert!(process.terminate(TIMEOUT).success());
+    assert_eq!(listed(&disk), ["two.db"]);
 }
 
 #[test]

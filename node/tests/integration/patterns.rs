@@ -91,10 +91,9 @@ fn databases_are_restored_to_the_files_that_they_were_in() {
     start(&old);
     assert_eq!(start(&new), [Some(1), Some(2), Some(3)]);
 
-    // A file that is gone was deleted, but a whole directory was lost.
     fs::remove_file(new.join("a/x.db")).unwrap();
     for directory in ["b", "c"] {
         fs::remove_dir_all(new.join(directory)).unwrap();
     }
-    assert_eq!(start(&new), [None, Some(2), Some(3)]);
+    assert_eq!(start(&new), [Some(1), Some(2), Some(3)]);
 }
