@@ -7,6 +7,7 @@ use std::time::Duration;
 use seawall_agent::label_of;
 use seawall_destination::Identities;
 use seawall_host::disk;
+use seawall_host::net::Address;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::v1::{GetStatusResponse, Origin};
 use seawall_server::fanout::{Inherited, Successor};
@@ -49,7 +50,7 @@ pub(super) async fn restore_missing(
     identities: Option<Identities>,
     ClaimArgs { take_over, new_lineage }: &ClaimArgs,
 ) -> Result<Vec<DatabaseName>, CommandError> {
-    let nodes = config.agent.cluster.clone();
+    let nodes = answering(&config.agent.cluster, machines);
     let client = Client::open(&config.agent.client).await?;
     let mut locations = vec![BackupLocation::Cluster { nodes, options: client.options(), allow_stale: false }];
     locations.extend(destinations(&config.node.destinations, identities).map_err(|error| failure(&error))?);
@@ -103,6 +104,14 @@ pub(super) async fn restore_missing(
         }
     }
     Ok(to_claim)
+}
+
+/// Those of `nodes` that are worth asking. Each question to a dead machine takes seconds, and there are several for each
+/// database. If there is a leader, the machines that answer have everything.
+fn answering(nodes: &[Address], machines: &GetStatusResponse) -> Vec<Address> {
+    let silent = machines.nodes.iter().filter(|node| machines.leader != 0 && !node.reachable);
+    let silent: Vec<Address> = silent.filter_map(|node| node.address.parse().ok()).collect();
+    nodes.iter().filter(|node| !silent.contains(node)).cloned().collect()
 }
 
 /// Returns whether there is a backup. The file is written where a link at `path` leads to, which stays.

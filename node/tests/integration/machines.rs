@@ -250,6 +250,30 @@ fn an_application_finds_its_databases_on_whichever_machine_it_starts() {
 }
 
 #[test]
+fn a_dead_machine_is_not_waited_for_again_for_each_database() {
+    // With a wait for each of them, the start would take several times the limit of this test.
+    let names: Vec<String> = (0..20).map(|number| format!("{number}.db")).collect();
+    let mut machines = Machines::new(3);
+    machines.list(3);
+    names.iter().for_each(|name| application::create(&machines.folder(0).join(name)));
+    for index in 0..3 {
+        let file = machines.folder(index).join("seawall.yml");
+        let yaml = std::fs::read_to_string(&file).unwrap().replace("{ path: app.db, name: app }", "\"*.db\"");
+        std::fs::write(&file, yaml).unwrap();
+        machines.start(index);
+    }
+    machines.wait_for_voters(0, &[0, 1, 2]);
+    names.iter().for_each(|name| _ = stdout(&machines.command(0, &["sync", "--timeout", "60s", name])));
+
+    // It neither answers nor refuses, like a machine without power.
+    machines.running[0].as_ref().unwrap().signal("-STOP");
+    machines.running[1].take().unwrap().kill();
+    machines.start_with(1, &APPLICATION);
+    wait_for("the application runs on the second", TIMEOUT, || machines.folder(1).join("started").exists());
+    names.iter().for_each(|name| assert_eq!(application::read_commits(&machines.folder(1).join(name)), 0));
+}
+
+#[test]
 fn an_application_takes_its_databases_along_and_does_not_start_on_what_it_left_behind() {
     let mut machines = Machines::new(3);
     machines.list(3);
