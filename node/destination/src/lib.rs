@@ -93,6 +93,16 @@ pub enum DestinationError {
         /// What the destination answered, and what to do.
         cause: String,
     },
+    /// Its objects are encrypted, and there is no private key that opens them.
+    #[error("{destination}: {action}: {cause}")]
+    Locked {
+        /// The destination's URL.
+        destination: String,
+        /// What was tried.
+        action: String,
+        /// Which key is needed.
+        cause: &'static str,
+    },
     /// The bytes of the new object could not be read. Nothing was created.
     #[error("{destination}: {name} was not created, because its contents could not be read: {cause}")]
     Source {

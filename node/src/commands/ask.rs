@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::try_join_all;
 use seawall_destination::missing_above;
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
@@ -12,7 +12,7 @@ use seawall_proto::v1::Origin;
 use seawall_server::restore::SearchScope;
 
 use super::error::CommandError;
-use super::restore_sources::BackupLocation;
+use super::restore_sources::{BackupLocation, Unanswered};
 
 /// How long to wait for all places to say whether they have a database.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -24,17 +24,27 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 ///
 /// A directory that has nothing may not be mounted. If another place has something, the directory was used, too. If
 /// none has, this may be the first start, which creates the directory, but not the one above it.
+///
+/// Fails at once if a place has backups whose private key is missing.
 pub(super) async fn ask<T>(
     locations: &[BackupLocation],
     what: &str,
     patience: &mut Duration,
-    question: impl AsyncFn(&BackupLocation) -> Result<Vec<T>, String>,
+    question: impl AsyncFn(&BackupLocation) -> Result<Vec<T>, Unanswered>,
 ) -> Result<Vec<T>, CommandError> {
+    let question = async |location: &BackupLocation| match question(location).await {
+        Ok(answer) => Ok(Ok(answer)),
+        Err(Unanswered::Away(cause)) => Ok(Err(cause)),
+        Err(Unanswered::Locked(cause)) => Err(CommandError::failure(format!(
+            "the application was not started, because a private key is missing: {cause}. If the key is lost for good, \
+             give the destination another URL"
+        ))),
+    };
     let begun = Instant::now();
     let mut has_warned = false;
     loop {
         let (mut found, mut silent, mut empty) = (Vec::new(), Vec::new(), Vec::new());
-        let answers = join_all(locations.iter().map(|location| question(location))).await;
+        let answers = try_join_all(locations.iter().map(&question)).await?;
         for (location, answer) in locations.iter().zip(answers) {
             match answer {
                 Ok(answer) if answer.is_empty() => empty.push(location),
@@ -49,7 +59,7 @@ pub(super) async fn ask<T>(
                 silent.extend(missing_above(url).await.map(|cause| format!("{url}: {cause}")));
             } else if destination.is_listing_free() {
                 destination.mark_used();
-                silent.extend(question(location).await.err());
+                silent.extend(question(location).await?.err());
             }
         }
         if silent.is_empty() {
@@ -90,7 +100,7 @@ pub(super) async fn origins_of(
     patience: &mut Duration,
 ) -> Result<BTreeMap<Lineage, Origin>, CommandError> {
     let lineages = async |location: &BackupLocation| {
-        let listing = location.source(name).list(SearchScope::Narrow).await.map_err(|error| error.to_string())?;
+        let listing = location.source(name).list(SearchScope::Narrow).await?;
         let origin = |lineage: Lineage| (lineage, listing.origins.get(&lineage).cloned().unwrap_or_default());
         Ok(listing.lineages().into_iter().map(origin).collect::<Vec<_>>())
     };
@@ -113,12 +123,12 @@ mod tests {
         };
         let locations = [location(false), location(true)];
         let mut patience = Duration::from_nanos(1);
-        let all_answer = async |_: &BackupLocation| Ok::<_, String>(vec!["app"]);
+        let all_answer = async |_: &BackupLocation| Ok(vec!["app"]);
         assert_eq!(ask(&locations, "databases", &mut patience, all_answer).await.unwrap(), ["app", "app"]);
         assert_eq!(patience, Duration::from_nanos(1));
         let one_answers = async |location: &BackupLocation| match location {
             BackupLocation::Cluster { allow_stale: true, .. } => Ok(vec!["app"]),
-            _ => Err("no answer".to_owned()),
+            _ => Err(Unanswered::Away("no answer".to_owned())),
         };
         assert_eq!(ask(&locations, "databases", &mut patience, one_answers).await.unwrap(), ["app"]);
         assert_eq!(patience, Duration::ZERO);

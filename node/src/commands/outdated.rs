@@ -235,7 +235,7 @@ pub(super) async fn lost_by_recovery<'a>(
         if matches!(location, BackupLocation::Cluster { .. }) {
             return Ok(vec![None]);
         }
-        let listing = location.source(name).list(SearchScope::Narrow).await.map_err(|error| error.to_string())?;
+        let listing = location.source(name).list(SearchScope::Narrow).await?;
         let has_it = listing.objects.iter().any(|object| (object.name.lineage, object.name.last) == (lineage, last));
         Ok(vec![has_it.then(|| location.url())])
     };

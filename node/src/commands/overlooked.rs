@@ -8,7 +8,7 @@ use seawall_proto::database_name::DatabaseName;
 use seawall_proto::v1::Origin;
 use seawall_server::restore::SearchScope;
 
-use super::restore_sources::BackupLocation;
+use super::restore_sources::{BackupLocation, Unanswered};
 
 /// What `location` has of the database at `path` besides backups called `name`, and what to do about each. `is_taken`
 /// says whether another database on this machine has a name.
@@ -19,13 +19,13 @@ pub(super) async fn overlooked_backups(
     location: &BackupLocation,
     (path, name): (&Path, &DatabaseName),
     is_taken: impl Fn(&DatabaseName) -> bool,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, Unanswered> {
     let BackupLocation::Destination(destination) = location else { return Ok(Vec::new()) };
     let url = destination.url().trim_end_matches('/');
     let mut found = Vec::new();
 
     let prefix = format!("{name}/");
-    let listed = destination.list(&prefix).await.map_err(|error| error.to_string())?;
+    let listed = destination.list(&prefix).await?;
     let files = listed.iter().filter_map(|object| Some((object.name.strip_prefix(&prefix)?.to_owned(), object.size)));
     if Replica::of(files).is_ok() {
         found.push(format!(
@@ -35,7 +35,7 @@ pub(super) async fn overlooked_backups(
     }
 
     if let Some(other) = other_name(path, name).filter(|other| !is_taken(other)) {
-        let listing = location.source(&other).list(SearchScope::Narrow).await.map_err(|error| error.to_string())?;
+        let listing = location.source(&other).list(SearchScope::Narrow).await?;
         if listing.origins.values().any(|origin| has_file_name(origin, path)) {
             found.push(format!(
                 "{url}/{other} has backups of a file of that name. To continue with them, call the database `{other}` \

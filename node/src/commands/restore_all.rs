@@ -17,7 +17,7 @@ use super::error::CommandError;
 use super::print_json;
 use super::progress::{PartOfProgress, TerminalProgress};
 use super::restore_outcome::{OutcomeView, show};
-use super::restore_sources::{BackupLocation, nothing_at, source_of};
+use super::restore_sources::{BackupLocation, Unanswered, nothing_at, source_of};
 
 /// How many databases are restored at a time; each may need some hundred MiB of memory.
 const AT_ONCE: usize = 3;
@@ -67,16 +67,21 @@ pub(super) async fn restore_all(
     .after_result())
 }
 
-/// The databases that any of the places has. Places that do not answer are left out if others do.
+/// The databases that any of the places has. Places that do not answer are left out if others do. One whose key is
+/// missing is only left out if a cluster answers.
 async fn find(
     locations: &[BackupLocation],
     progress: &TerminalProgress,
 ) -> Result<BTreeSet<DatabaseName>, CommandError> {
     let (mut databases, mut failures) = (BTreeSet::new(), Vec::new());
-    for found in join_all(locations.iter().map(BackupLocation::databases)).await {
-        match found {
+    let answers = join_all(locations.iter().map(BackupLocation::databases)).await;
+    let mut answering = locations.iter().zip(&answers).filter(|(_, answer)| answer.is_ok());
+    let has_cluster = answering.any(|(location, _)| matches!(location, BackupLocation::Cluster { .. }));
+    for answer in answers {
+        match answer {
             Ok(found) => databases.extend(found),
-            Err(error) => failures.push(error),
+            Err(Unanswered::Locked(cause)) if !has_cluster => return Err(CommandError::failure(cause)),
+            Err(error) => failures.push(error.to_string()),
         }
     }
     if failures.len() == locations.len() {

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use seawall_destination::{
-    self as destination, Destination, DestinationConfig, Identities, InvalidDestination, open_to_read,
+    self as destination, Destination, DestinationConfig, DestinationError, Identities, InvalidDestination, open_to_read,
 };
 use seawall_host::net::{Address, ChannelOptions};
 use seawall_proto::database_name::DatabaseName;
 use seawall_server::restore::{
-    ClusterSource, DestinationSource, LocationUrl, MultiSource, RestoreSource, Stored, find_databases,
+    ClusterSource, DestinationSource, LocationUrl, MultiSource, RestoreSource, SourceError, Stored, find_databases,
 };
 
 use super::client_args::ClientArgs;
@@ -23,6 +23,35 @@ use crate::config::{self, ClusterConfig, load_cluster};
 pub(super) enum BackupLocation {
     Cluster { nodes: Vec<Address>, options: ChannelOptions, allow_stale: bool },
     Destination(Arc<dyn Destination>),
+}
+
+/// Why a place does not say what it has.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unanswered {
+    /// It may answer later.
+    #[error("{0}")]
+    Away(String),
+    /// It has encrypted backups, and their private key is missing. Waiting does not help.
+    #[error("{0}")]
+    Locked(String),
+}
+
+impl From<DestinationError> for Unanswered {
+    fn from(error: DestinationError) -> Self {
+        match error {
+            DestinationError::Locked { .. } => Self::Locked(error.to_string()),
+            _ => Self::Away(error.to_string()),
+        }
+    }
+}
+
+impl From<SourceError> for Unanswered {
+    fn from(error: SourceError) -> Self {
+        match error {
+            SourceError::Locked { cause, .. } => Self::Locked(cause),
+            _ => Self::Away(error.to_string()),
+        }
+    }
 }
 
 impl BackupLocation {
@@ -71,16 +100,16 @@ impl BackupLocation {
     }
 
     /// The names of its databases that have something to restore.
-    pub(super) async fn databases(&self) -> Result<Vec<DatabaseName>, String> {
+    pub(super) async fn databases(&self) -> Result<Vec<DatabaseName>, Unanswered> {
         match self {
             Self::Cluster { nodes, options, .. } => {
-                let status = status_of(nodes, options).await.map_err(|error| error.to_string())?;
+                let status = status_of(nodes, options).await.map_err(|error| Unanswered::Away(error.to_string()))?;
                 let written = status.databases.iter().filter(|it| it.head.as_ref().is_some_and(|head| head.txid > 0));
                 Ok(written.filter_map(|database| database.name.parse().ok()).collect())
             }
             Self::Destination(destination) => {
                 let mut found: BTreeMap<DatabaseName, Stored> = BTreeMap::new();
-                find_databases(&**destination, &mut found).await.map_err(|error| error.to_string())?;
+                find_databases(&**destination, &mut found).await?;
                 Ok(found.into_keys().collect())
             }
         }

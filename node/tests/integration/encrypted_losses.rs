@@ -9,7 +9,7 @@ use seawall_node::destination::{Destination, FileDestination, ListedObject};
 use crate::support::application::{self, Contents};
 use crate::support::copies::SEED;
 use crate::support::encryption::{IDENTITY, RECIPIENT};
-use crate::support::{Cluster, seawall, stdout, wait_for};
+use crate::support::{Cluster, seawall, seawall_in, stdout, wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Another key pair from the tests of the `age` project: its private key is 32 times the byte 0x42.
@@ -164,4 +164,48 @@ fn a_copy_without_a_note_continues_the_state_that_it_equals() {
     application::write(&copy, SEED, Some(5));
     cluster.sync_until_done("app", "all", TIMEOUT);
     restore(&cluster, 10);
+}
+
+#[test]
+fn a_missing_private_key_is_not_taken_for_a_destination_that_is_away() {
+    let plain = "{ name: plain, url: \"file://../plain\" }";
+    let safe = format!("{{ name: safe, url: \"file://../safe\", encrypt: {{ recipients: [ {RECIPIENT} ] }} }}");
+    let both = format!("{plain}, {safe}");
+    let directory = tempfile::tempdir().unwrap();
+    let machine = |name: &str, databases: &str, destinations: &str| {
+        let machine = directory.path().join(name);
+        fs::create_dir_all(&machine).unwrap();
+        let yaml = format!("databases: [ \"{databases}\" ]\ndestinations: [ {destinations} ]\n");
+        fs::write(machine.join("seawall.yml"), yaml).unwrap();
+        machine
+    };
+    // Only the encrypted destination gets the last commits. A machine that has its files needs no key.
+    application::create(&machine("old", "app.db", &both).join("app.db"));
+    for destinations in [&both, &safe] {
+        let old = machine("old", "app.db", destinations);
+        application::write(&old.join("app.db"), SEED, Some(3));
+        stdout(&seawall_in(&old, &["run", "--", "true"]));
+    }
+
+    for (name, databases) in [("listed", "app.db"), ("found", "*.db")] {
+        let new = machine(name, databases, &both);
+        fs::write(new.join("wrong"), NEW_IDENTITY).unwrap();
+        fs::write(new.join("right"), IDENTITY).unwrap();
+        let start = |flags: &[&str]| seawall_in(&new, &[&["run"], flags, &["--", "touch", "started"]].concat());
+        for flags in [&[][..], &["--identity", "wrong"]] {
+            let restore = ["restore", "-o", "app.db", "file://../plain/app.db", "file://../safe/app.db"];
+            let restore_all = ["restore", "--all", "-o", "all", "file://../plain", "file://../safe"];
+            let command = |arguments: &[&str]| seawall_in(&new, &[arguments, flags].concat());
+            for refused in [start(flags), command(&restore), command(&restore_all)] {
+                let said = String::from_utf8_lossy(&refused.stderr);
+                let error = said.lines().last().unwrap();
+                assert_eq!(refused.status.code(), Some(1), "{said}");
+                assert!(error.contains("private key") && error.contains("--identity"), "{said}");
+                assert!(!said.contains("waiting for a"), "{said}");
+                assert!(!new.join("started").exists() && !new.join("app.db").exists());
+            }
+        }
+        stdout(&start(&["--identity", "right"]));
+        assert_eq!(application::read_commits(&new.join("app.db")), 6);
+    }
 }

@@ -16,6 +16,10 @@ const NO_IDENTITY: &str = "the objects here are encrypted: to read them, pass th
                            recipients with `--identity FILE`; a node that writes here needs the same `encrypt` in its \
                            node.yml as the others";
 
+/// What to do if the identities open nothing.
+const OTHER_IDENTITY: &str = "no key in the file of `--identity` opens the objects here, which are encrypted for other \
+                              recipients: add the private key of one of them to that file";
+
 impl EncryptedDestination {
     /// Finds the keys for the names of histories: each object contains that of its history. Returns whether it looked
     /// for any.
@@ -29,7 +33,7 @@ impl EncryptedDestination {
             Some(identities) => identities,
             // A node needs no more of another cluster's history than its name.
             None if self.recipients.is_some() => return Ok(false),
-            None => return Err(self.refused(&format!("read {}", first.0), NO_IDENTITY)),
+            None => return Err(self.locked(format!("read {}", first.0), NO_IDENTITY)),
         };
         let histories: Vec<History> = unknown.keys().cloned().collect();
         let new: Vec<_> = unknown.into_iter().filter(|(history, _)| !self.names.is_locked(history)).collect();
@@ -40,11 +44,13 @@ impl EncryptedDestination {
             return Ok(has_new);
         }
         match histories.iter().find(|history| self.names.is_locked(history) && !self.names.has_found_later(history)) {
-            Some((database, lineage)) => {
-                Err(self.refused(&format!("read {database}/@{lineage}"), NotOpened::OtherRecipients))
-            }
+            Some((database, lineage)) => Err(self.locked(format!("read {database}/@{lineage}"), OTHER_IDENTITY)),
             None => Ok(has_new),
         }
+    }
+
+    fn locked(&self, action: String, cause: &'static str) -> DestinationError {
+        DestinationError::Locked { destination: self.inner.url().to_owned(), action, cause }
     }
 
     async fn find_key(

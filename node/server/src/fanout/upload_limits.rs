@@ -47,7 +47,7 @@ impl UploadLimits {
 
     /// The destination failed. All databases notice that, so most of them have nothing to add to the log.
     pub(super) fn failed(&self, error: &DestinationError) {
-        let is_lasting = matches!(error, DestinationError::Refused { .. });
+        let is_lasting = matches!(error, DestinationError::Refused { .. } | DestinationError::Locked { .. });
         if !self.failures.lock().fail(is_lasting, Instant::now()) {
             return;
         }

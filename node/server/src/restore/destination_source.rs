@@ -215,7 +215,11 @@ impl DestinationSource {
     }
 
     fn unusable(&self, error: &DestinationError) -> SourceError {
-        SourceError::Unusable { origin: self.origin.to_string(), cause: error.to_string() }
+        let (origin, cause) = (self.origin.to_string(), error.to_string());
+        match error {
+            DestinationError::Locked { .. } => SourceError::Locked { origin, cause },
+            _ => SourceError::Unusable { origin, cause },
+        }
     }
 
     fn range(&self, object: &SourceObject, offset: u64, length: u64) -> PartRead {

@@ -68,13 +68,19 @@ impl MultiSource {
         listings: impl Iterator<Item = (usize, Result<Listing, SourceError>)>,
     ) -> Result<Listing, SourceError> {
         let mut found = Vec::new();
-        let mut failures = Vec::new();
+        let mut errors = Vec::new();
         for (number, listing) in listings {
             match listing {
                 Ok(listing) => found.push((number, listing)),
-                Err(error) => failures.push(error.to_string()),
+                Err(error) => errors.push(error),
             }
         }
+        // Backups that lack their key are not away. Only a cluster can say that they have nothing newer.
+        let is_newest_known = found.iter().any(|(_, listing)| listing.head.is_some() && !listing.head_is_stale);
+        if !is_newest_known && let Some(locked) = errors.iter().find(|it| matches!(it, SourceError::Locked { .. })) {
+            return Err(locked.clone());
+        }
+        let failures: Vec<String> = errors.iter().map(ToString::to_string).collect();
         if found.is_empty() {
             let cause = format!("none of them can be listed:\n  {}", failures.join("\n  "));
             return Err(SourceError::Unusable { origin: self.shown.clone(), cause });

@@ -134,6 +134,14 @@ pub enum SourceError {
         /// What happened and what to do.
         cause: String,
     },
+    /// The source has backups, but there is no private key that opens them. They may be the newest ones.
+    #[error("{origin}: {cause}")]
+    Locked {
+        /// The source.
+        origin: String,
+        /// Which key is needed.
+        cause: String,
+    },
     /// This one object cannot be read.
     #[error("{object} from {origin}: {cause}")]
     Object {

@@ -25,6 +25,7 @@ impl Finding {
     pub(super) fn unread(object: &SourceObject, error: SourceError) -> Self {
         let (SourceError::Object { cause, .. }
         | SourceError::Unusable { cause, .. }
+        | SourceError::Locked { cause, .. }
         | SourceError::Changed { cause, .. }) = error;
         Self::new(object, cause)
     }
