@@ -12,6 +12,7 @@ pub mod object_name;
 pub mod position;
 pub mod segment;
 pub mod state;
+pub mod version;
 
 /// The gRPC messages and services, generated from `proto/seawall/v1/*.proto`.
 #[allow(missing_docs, unreachable_pub, clippy::all)]

@@ -21,6 +21,8 @@ pub const HEADER_BYTES: usize = 1024;
 pub(crate) const NONCE_BYTES: usize = 16;
 const TEXT_BYTES: usize = HEADER_BYTES - NONCE_BYTES;
 const VERSION: &str = "age-encryption.org/v1\n";
+/// How the line with any version begins.
+const ANY_VERSION: &str = "age-encryption.org/v";
 /// The stanza with the name key. Other age programs ignore it, as the format demands.
 const NAMES: &str = "seawall-names";
 const NAMES_LABEL: &[u8] = b"seawall/names";
@@ -35,6 +37,9 @@ pub enum NotOpened {
     /// The header is damaged, or Seawall did not write it.
     #[error("its age header is damaged")]
     Damaged,
+    /// The header names another version of the age format.
+    #[error("its age header has an unknown version: if it was written by a newer version of Seawall, upgrade")]
+    Newer,
     /// The object is encrypted for others.
     #[error("none of the identities opens it: it is encrypted for other recipients")]
     OtherRecipients,
@@ -89,7 +94,8 @@ pub(crate) fn open(
     opener: Opener<'_>,
 ) -> Result<([u8; FILE_KEY_BYTES], NameKey), NotOpened> {
     let text = text.get(..TEXT_BYTES).ok_or(NotOpened::Damaged)?;
-    let mut rest = text.strip_prefix(VERSION.as_bytes()).ok_or(NotOpened::Damaged)?;
+    let unknown = if text.starts_with(ANY_VERSION.as_bytes()) { NotOpened::Newer } else { NotOpened::Damaged };
+    let mut rest = text.strip_prefix(VERSION.as_bytes()).ok_or(unknown)?;
     let mut stanzas: Vec<Stanza> = Vec::new();
     while let Ok((behind, stanza)) = read::age_stanza(rest) {
         stanzas.push(stanza.into());

@@ -28,6 +28,7 @@ mod destination_odd_stores;
 mod disaster_page;
 mod disk_space;
 mod encrypted_destinations;
+mod encrypted_golden;
 mod encrypted_losses;
 mod end_to_end;
 mod end_to_end_s3;

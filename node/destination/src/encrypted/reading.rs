@@ -59,6 +59,8 @@ impl EncryptedDestination {
         history: History,
         objects: Vec<String>,
     ) -> Result<(), DestinationError> {
+        // One such object may be damaged, so the others are tried too.
+        let mut newer = None;
         for stored in objects {
             let beginning = match self.inner.read(&stored, 0, HEADER_BYTES as u64).await {
                 Err(DestinationError::NotFound { .. }) => continue,
@@ -73,10 +75,11 @@ impl EncryptedDestination {
                     self.names.lock_out(history);
                     return Ok(());
                 }
+                Err(cause @ NotOpened::Newer) => newer = Some(self.refused(&format!("read {stored}"), cause)),
                 Err(NotOpened::Damaged | NotOpened::OtherKey) => {}
             }
         }
-        Ok(())
+        newer.map_or(Ok(()), Err)
     }
 
     /// Reads a part of the encrypted object `name`. `None` if it does not exist, or if nothing here could open it.

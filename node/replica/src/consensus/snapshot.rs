@@ -12,6 +12,7 @@ use seawall_host::task;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Lineage, Txid};
 use seawall_proto::v1;
+use seawall_proto::version::refuse_newer;
 use tokio::sync::Mutex;
 
 use super::types::TypeConfig;
@@ -218,6 +219,7 @@ impl SnapshotFile {
             io::Error::new(io::ErrorKind::InvalidData, cause)
         };
         let mut contents = disk::read_file(&self.path, MAX_MANIFEST_BYTES).await?;
+        refuse_newer(&self.path, &contents, FILE_MAGIC)?;
         if !contents.starts_with(FILE_MAGIC) {
             return Err(damaged("it is not a snapshot of this version".to_owned()));
         }
@@ -250,3 +252,7 @@ impl SnapshotFile {
 #[cfg(test)]
 #[path = "snapshot_tests.rs"]
 mod tests;
+
+#[cfg(test)]
+#[path = "snapshot_golden_tests.rs"]
+mod golden_tests;

@@ -360,3 +360,7 @@ fn survive<T>(read: Result<T, KvError>) -> T {
 #[cfg(test)]
 #[path = "position_log_tests.rs"]
 mod tests;
+
+#[cfg(test)]
+#[path = "position_log_golden_tests.rs"]
+mod golden_tests;

@@ -11,6 +11,7 @@ use seawall_host::disk;
 use seawall_host::time::UnixMillis;
 use seawall_proto::checksum::{Checksum, is_intact};
 use seawall_proto::position::{Lineage, PageSize, Position, Txid};
+use seawall_proto::version::refuse_newer;
 
 const MAGIC: [u8; 8] = *b"SEAWRST\x01";
 /// Magic, lineage, txid, checksum, commit time, page size, page count.
@@ -74,6 +75,11 @@ impl Checkpoint {
         disk::replace_file(path, self.encode()).await
     }
 
+    /// Fails if a newer version has written the checkpoint at `path`.
+    pub(super) async fn refuse_newer(path: &Path) -> io::Result<()> {
+        disk::read_file(path, MAX_LEN).await.map_or(Ok(()), |bytes| refuse_newer(path, &bytes, &MAGIC))
+    }
+
     /// Reads the checkpoint at `path`; `None` if there is none, or it is damaged.
     pub(super) async fn load(path: &Path) -> Option<Self> {
         let bytes = disk::read_file(path, MAX_LEN).await.ok()?;
@@ -122,3 +128,7 @@ mod tests {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "checkpoint_golden_tests.rs"]
+mod golden_tests;

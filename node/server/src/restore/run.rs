@@ -6,6 +6,7 @@ use seawall_host::{disk, process};
 use seawall_proto::v1::FileNote;
 
 use super::assemble::Assembly;
+use super::checkpoint::Checkpoint;
 use super::error::RestoreError;
 use super::estimate::estimate;
 use super::file_note::{note_after, read_note, write_note};
@@ -64,6 +65,10 @@ async fn carry_out(
     }
     source.announce(plan.target);
     let (target, file) = Target::prepare(&options.output, options.force).await?;
+    if options.resume {
+        // A restore that fails later deletes the checkpoint.
+        Checkpoint::refuse_newer(&target.state()).await.map_err(RestoreError::Disk)?;
+    }
     let mut assembly = Assembly::new(&mut search, &target, file, &plan);
     let filled = {
         let work = std::pin::pin!(assembly.run(plan));
@@ -133,4 +138,4 @@ async fn show(search: &Search<'_>, plan: &Plan) -> Outcome {
 
 #[cfg(test)]
 #[path = "run_tests.rs"]
-mod tests;
+pub(super) mod tests;

@@ -18,7 +18,7 @@ use crate::restore::{
 };
 
 #[derive(Default)]
-struct Warnings(Mutex<Vec<String>>);
+pub(in crate::restore) struct Warnings(Mutex<Vec<String>>);
 
 impl Progress for Warnings {
     fn planned(&self, _: u64) {}

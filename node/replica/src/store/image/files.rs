@@ -8,9 +8,10 @@ use seawall_host::disk::{self, File, OpenMode};
 use seawall_host::task;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::position::{Lineage, PageNumber, PageSize};
+use seawall_proto::version::refuse_newer;
 
 use super::frozen::Part;
-use super::meta::{MAX_META_BYTES, Meta};
+use super::meta::{MAGIC, MAX_META_BYTES, Meta};
 use super::page_entry::PageEntry;
 use super::working::{Dirty, Working};
 
@@ -24,7 +25,8 @@ pub(super) struct Files {
     vector: File,
 }
 
-/// Reads `meta`. A missing file stands for an empty image, a damaged one for a quarantined image.
+/// Reads `meta`. A missing file stands for an empty image, a damaged one for a quarantined image. One of a newer version
+/// is an error.
 pub(super) async fn read_meta(directory: &Path, lineage: Lineage) -> io::Result<Meta> {
     let path = directory.join("meta");
     if !disk::exists(&path).await? {
@@ -32,7 +34,10 @@ pub(super) async fn read_meta(directory: &Path, lineage: Lineage) -> io::Result<
     }
     let bytes = disk::read_file(&path, MAX_META_BYTES).await;
     let meta = match &bytes {
-        Ok(bytes) => Meta::decode(bytes),
+        Ok(bytes) => {
+            refuse_newer(&path, bytes, MAGIC)?;
+            Meta::decode(bytes)
+        }
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Err("the meta file is too long"),
         Err(_) => return Err(bytes.err().unwrap_or_else(|| io::Error::other("unreadable"))),
     };

@@ -41,8 +41,8 @@ impl Image {
         directory: PathBuf,
         common: Arc<Common>,
     ) -> io::Result<Self> {
-        frozen::remove_left(&directory).await?;
         let mut meta = files::read_meta(&directory, lineage).await?;
+        frozen::remove_left(&directory).await?;
         if meta.quarantined.is_none() || meta.generation > 0 {
             files::remove_other_generations(&directory, meta.generation).await?;
         } else {

@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use seawall_proto::checksum::{Checksum, is_intact};
 use seawall_proto::position::{Lineage, PageSize, Position, Txid};
 
-const MAGIC: &[u8; 8] = b"SWIMAGE1";
+pub(super) const MAGIC: &[u8; 8] = b"SWIMAGE1";
 const FIXED_BYTES: usize = 8 * 7 + 4 * 2 + 2;
 const MAX_REASON_BYTES: usize = 1000;
 

@@ -1,5 +1,6 @@
 //! Images against a naive model, through crashes, damage and moves between nodes.
 
+mod golden;
 mod readers;
 
 use std::path::{Path, PathBuf};

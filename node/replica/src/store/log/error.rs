@@ -37,7 +37,8 @@ pub enum OpenLogError {
         path: PathBuf,
     },
     /// A newer program wrote it.
-    #[error("{path} has format {found}, but this program knows {known}: use a newer version", path = path.display())]
+    #[error("{path} was written by a newer version of Seawall, in format {found}: upgrade this program, which knows format \
+         {known}", path = path.display())]
     Format {
         /// The piece.
         path: PathBuf,

@@ -6,6 +6,8 @@ mod disk_full_retry;
 mod entry;
 mod error;
 mod file;
+#[cfg(test)]
+mod golden_tests;
 mod index;
 mod inspection;
 mod marks;

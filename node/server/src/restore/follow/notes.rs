@@ -11,6 +11,7 @@ use seawall_host::disk::{self, File, LockGuard, OpenMode};
 use seawall_host::time::UnixMillis;
 use seawall_proto::checksum::{Checksum, is_intact};
 use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::version::refuse_newer;
 
 use super::super::outcome::Restored;
 use super::super::target::TargetError;
@@ -20,6 +21,8 @@ const MAGIC: [u8; 8] = *b"SEAWCPY\x01";
 /// Lineage, txid, checksum, commit time, how far the schema cookie is ahead, header.
 const STATE_LEN: usize = 4 * 8 + 4 + HEADER_BYTES;
 const LEN: usize = MAGIC.len() + 2 * STATE_LEN + 4;
+/// How much is read. The notes of a newer version may be longer.
+const MAX_LEN: usize = 64 << 10;
 
 /// A state of the source as the copy holds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,9 +72,11 @@ impl Notes {
         }
     }
 
-    /// The states that the copy may have; none if there is no copy.
+    /// The states that the copy may have; none if there is no copy. Fails if a newer version has written the notes.
     pub(super) async fn read(&self) -> io::Result<Vec<Noted>> {
-        Ok(parse(&self.file.read_at(0, LEN).await?))
+        let bytes = self.file.read_at(0, MAX_LEN).await?;
+        refuse_newer(self.file.path(), &bytes, &MAGIC)?;
+        Ok(parse(&bytes[..bytes.len().min(LEN)]))
     }
 
     /// Notes that the copy is being brought from one state to another. This need not be durable: after a power failure,
@@ -139,3 +144,7 @@ mod tests {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "notes_golden_tests.rs"]
+mod golden_tests;
