@@ -15,6 +15,7 @@ pub mod journal;
 mod logs;
 mod machines;
 pub mod net;
+mod operate;
 mod operator;
 mod play;
 pub mod process;

@@ -58,6 +58,12 @@ pub(crate) fn said(line: &str) -> Option<Said> {
     (message == "claimed").then_some(Said::Claim { database, epoch, lineage, txid })
 }
 
+/// The error with which a program has ended, from its error output. It may have several lines.
+pub(crate) fn error_message(output: &str) -> Option<&str> {
+    let mut starts = output.rmatch_indices("seawall: ").map(|(start, _)| start);
+    starts.find(|&start| start == 0 || output[..start].ends_with('\n')).map(|start| output[start..].trim_end())
+}
+
 /// Whether a line of an application's log shows that something interfered with its database.
 pub(crate) fn tells_of_disturbance(line: &str) -> bool {
     DISTURBANCES.iter().any(|disturbance| line.contains(disturbance))
@@ -71,6 +77,13 @@ mod tests {
     fn an_application_is_disturbed_by_others_alone() {
         assert!(tells_of_disturbance("application-1: OperationalError: database is locked; trying again"));
         assert!(!tells_of_disturbance("application-1: OperationalError: unable to open database file; trying again"));
+    }
+
+    #[test]
+    fn an_error_message_has_all_its_lines_and_none_of_the_log() {
+        let log = "2026-11-22T20:00:00Z  WARN seawall: cannot ship `app`\n";
+        assert_eq!(error_message(log), None);
+        assert_eq!(error_message(&format!("{log}seawall: choose:\n  one\n")), Some("seawall: choose:\n  one"));
     }
 
     #[test]

@@ -14,6 +14,7 @@ use nix::unistd::Pid;
 use serde_json::Value;
 
 use crate::history::{Position, Promise};
+use crate::logs::error_message;
 use crate::net::Host;
 
 /// The exit code of `status`, `run` and `agent` if commits are not known to be safe.
@@ -265,8 +266,8 @@ fn check(output: &Output, expected: &[i32]) -> Result<(), ToolError> {
         return Ok(());
     }
     let said = String::from_utf8_lossy(&output.stderr);
-    let last = said.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("nothing");
-    let what = format!("{}: {}", output.status, last.trim());
+    let last = || said.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("nothing");
+    let what = format!("{}: {}", output.status, error_message(&said).unwrap_or_else(last).trim());
     // A panic exits with 101.
     let crashed = output.status.code().is_none_or(|code| code == 101);
     Err(if crashed { ToolError::Crashed(what) } else { ToolError::Failed(what) })

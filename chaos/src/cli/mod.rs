@@ -3,6 +3,7 @@
 mod child;
 mod judge;
 mod mutants;
+mod operate;
 mod play;
 mod previous;
 mod progress;
@@ -29,6 +30,7 @@ struct Cli {
 enum Command {
     Run(run::Run),
     Soak(soak::Soak),
+    Operate(operate::Operate),
     Scenarios(scenarios::Scenarios),
     /// Judge a recorded history again.
     Judge {
@@ -51,6 +53,7 @@ pub fn main() -> ExitCode {
     let result = match Cli::parse().command {
         Command::Run(command) => command.run(),
         Command::Soak(command) => command.run(),
+        Command::Operate(command) => command.run(),
         Command::Scenarios(command) => command.run(),
         Command::Judge { history, json } => judge::judge(&history, json),
         Command::Mutants(command) => command.run(),

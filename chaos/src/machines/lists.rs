@@ -227,12 +227,12 @@ impl<'a> Lists<'a> {
 }
 
 /// What `seawall.yml` says of the machines with these addresses.
-pub(super) fn keys_of(addresses: BTreeSet<String>) -> String {
+pub(crate) fn keys_of(addresses: BTreeSet<String>) -> String {
     format!("machines: [ \"{}\" ]\nsecret: {SECRET}\n", Vec::from_iter(addresses).join("\", \""))
 }
 
 /// Whether exactly these vote by what `seawall status` says, and all of them answer and have everything.
-fn are_members(status: &Value, expected: &BTreeSet<String>) -> bool {
+pub(crate) fn are_members(status: &Value, expected: &BTreeSet<String>) -> bool {
     let nodes = status["nodes"].as_array().map_or(&[][..], Vec::as_slice);
     let is_ready = |node: &Value| {
         let missing = node["holdings"]["missing"].as_array();

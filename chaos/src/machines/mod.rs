@@ -25,6 +25,7 @@ use crate::tool::Source;
 
 use deploys::Deploys;
 use lists::Lists;
+pub(crate) use lists::{are_members, keys_of};
 use machine::Machine;
 
 /// Where their disks and logs are in a run's directory.

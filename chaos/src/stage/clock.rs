@@ -27,7 +27,7 @@ impl Clock {
     }
 
     /// A correct clock, whose offset will be in this file.
-    pub(super) fn new(offset: PathBuf) -> io::Result<Self> {
+    pub(crate) fn new(offset: PathBuf) -> io::Result<Self> {
         let library = library().ok_or_else(|| io::Error::other(Self::missing().unwrap_or_default()))?;
         let clock = Self { library, offset };
         clock.step(0)?;
@@ -50,7 +50,7 @@ impl Clock {
     }
 
     /// The environment variables for a program that uses this clock.
-    pub(super) fn environment(&self) -> [(OsString, OsString); 4] {
+    pub(crate) fn environment(&self) -> [(OsString, OsString); 4] {
         [
             ("LD_PRELOAD".into(), self.library.clone().into()),
             ("FAKETIME_TIMESTAMP_FILE".into(), self.offset.clone().into()),

@@ -29,7 +29,7 @@ pub struct Destination {
 
 impl Destination {
     /// Starts it on `host`. Its files are in a directory of `run` with its name.
-    pub(super) fn start(plan: &DestinationPlan, host: &Host, run: &Path) -> io::Result<Self> {
+    pub(crate) fn start(plan: &DestinationPlan, host: &Host, run: &Path) -> io::Result<Self> {
         let data = run.join(plan.name());
         fs::create_dir_all(&data)?;
         let disk = plan.size.map(|mebibytes| SmallDisk::mount(&data, u64::from(mebibytes) << 20)).transpose()?;
@@ -50,7 +50,7 @@ impl Destination {
     }
 
     /// Its entry in the `destinations` section of `node.yml`, with these additional keys.
-    pub(super) fn configuration(&self, options: &BTreeMap<String, String>) -> String {
+    pub(crate) fn configuration(&self, options: &BTreeMap<String, String>) -> String {
         let options = options.iter().map(|(key, value)| format!("{key}: {value}"));
         let encrypt = self.identity.as_ref().map(|_| format!("encrypt: {{ recipients: [ {RECIPIENT} ] }}"));
         let lines = self.server.lock().yaml().into_iter().chain(options).chain(encrypt);
@@ -65,7 +65,7 @@ impl Destination {
     }
 
     /// The arguments that let a restore decrypt it, if it is encrypted.
-    pub(super) fn identity(&self) -> Option<[OsString; 2]> {
+    pub(crate) fn identity(&self) -> Option<[OsString; 2]> {
         self.identity.as_ref().map(|path| ["--identity".into(), path.into()])
     }
 

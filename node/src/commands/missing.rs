@@ -206,7 +206,8 @@ mod tests {
         let parts = NodeParts::new(&config.node, SledKv::opener()).unwrap();
         let node = Node::start(config.node.clone(), parts).await.unwrap();
         let (status, claim) = (GetStatusResponse::default(), ClaimArgs::default());
-        let restored = time::timeout(CATCH_UP_TIMEOUT / 2, restore_missing(&config, &node, &status, None, &claim)).await;
+        let restored =
+            time::timeout(CATCH_UP_TIMEOUT / 2, restore_missing(&config, &node, &status, None, &claim)).await;
         assert!(restored.is_ok_and(|restored| restored.is_ok()));
     }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use seawall_node::destination::{Destination, EncryptedDestination, FileDestination, ListedObject, NameKey, Sealed};
+use seawall_node::destination::{Destination, EncryptedDestination, FileDestination, NameKey, Sealed};
 use testkit::golden::{Golden, files_in};
 
 use crate::support::encryption::{reader, writer};
@@ -51,9 +51,11 @@ async fn reads_the_names_and_the_content() {
     let directory = directory();
     GOLDEN.copy_to(directory.path());
     let (reader, node) = (reader(store(directory.path())), node(directory.path()));
-    let listed = objects().map(|(name, content)| ListedObject { name: name.to_owned(), size: content.len() as u64 });
-    assert_eq!(reader.list("app/").await.unwrap(), listed);
-    assert_eq!(node.list("app/").await.unwrap(), listed);
+    for destination in [&reader, &node] {
+        let listed = destination.list("app/").await.unwrap().into_iter().map(|object| (object.name, object.size));
+        let expected = objects().map(|(name, content)| (name.to_owned(), content.len() as u64));
+        assert_eq!(Vec::from_iter(listed), expected);
+    }
     for (name, content) in objects() {
         assert!(reader.read(name, 0, 1 << 20).await.unwrap() == content, "{name}");
         assert_eq!(node.verify(name, &|_| Box::pin(async {})).await.unwrap(), Sealed::Whole);

@@ -31,7 +31,8 @@ pub enum Behaviour {
 struct State {
     objects: BTreeMap<String, Bytes>,
     behaviour: Behaviour,
-    requests: u32,
+    /// The name or prefix of each request.
+    requests: Vec<String>,
     streamed: u32,
 }
 
@@ -46,7 +47,7 @@ impl TestDestination {
     /// The same with this URL.
     pub fn at(url: &'static str) -> Self {
         let (objects, behaviour) = (BTreeMap::new(), Behaviour::Works);
-        Self(Arc::new(Mutex::new(State { objects, behaviour, requests: 0, streamed: 0 })), url)
+        Self(Arc::new(Mutex::new(State { objects, behaviour, requests: Vec::new(), streamed: 0 })), url)
     }
 
     pub fn behave(&self, behaviour: Behaviour) {
@@ -55,7 +56,12 @@ impl TestDestination {
 
     /// The number of requests so far, without probes.
     pub fn requests(&self) -> u32 {
-        self.0.lock().requests
+        self.requests_for("")
+    }
+
+    /// The same for names that begin with `prefix`.
+    pub fn requests_for(&self, prefix: &str) -> u32 {
+        self.0.lock().requests.iter().filter(|name| name.starts_with(prefix)).count().try_into().unwrap()
     }
 
     /// The number of objects that were created from streams.
@@ -126,7 +132,7 @@ impl Destination for TestDestination {
 
     async fn create(&self, name: &str, parts: Vec<Bytes>) -> Result<Creation, DestinationError> {
         let behaviour = self.0.lock().behaviour;
-        self.0.lock().requests += 1;
+        self.0.lock().requests.push(name.to_owned());
         match behaviour {
             Behaviour::Hangs => future::pending().await,
             Behaviour::Fails => return Err(Self::unavailable("create")),
@@ -162,7 +168,7 @@ impl Destination for TestDestination {
 
     async fn read(&self, name: &str, offset: u64, length: u64) -> Result<Bytes, DestinationError> {
         let mut state = self.0.lock();
-        state.requests += 1;
+        state.requests.push(name.to_owned());
         if state.behaviour == Behaviour::Unreadable {
             let (destination, action) = ("test://".to_owned(), format!("read {name}"));
             return Err(DestinationError::Refused { destination, action, cause: "access denied".to_owned() });
@@ -176,7 +182,7 @@ impl Destination for TestDestination {
 
     async fn list(&self, prefix: &str) -> Result<Vec<ListedObject>, DestinationError> {
         let mut state = self.0.lock();
-        state.requests += 1;
+        state.requests.push(prefix.to_owned());
         let objects = state.objects.iter().filter(|(name, _)| name.starts_with(prefix));
         let listed = objects.map(|(name, content)| ListedObject {
             name: name.clone(),
@@ -188,7 +194,7 @@ impl Destination for TestDestination {
 
     async fn delete(&self, name: &str) -> Result<(), DestinationError> {
         let mut state = self.0.lock();
-        state.requests += 1;
+        state.requests.push(name.to_owned());
         if state.behaviour == Behaviour::Locked {
             return Err(DestinationError::Refused {
                 destination: "test://".to_owned(),

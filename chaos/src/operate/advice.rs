@@ -1,0 +1,41 @@
+//! Reads the commands that a refusal prints.
+
+/// The options that make a file the newest state.
+const KEEPING: [&str; 2] = ["--make-newest", "--new-lineage"];
+
+/// The options of `seawall run` with which `refusal` says to keep the refused file. They count only if they are printed
+/// as a command: between backticks, or on a line of their own.
+pub(super) fn options_to_keep_file(refusal: &str) -> Option<Vec<String>> {
+    let quoted = refusal.lines().flat_map(|line| line.split('`').skip(1).step_by(2));
+    let commands = quoted.chain(refusal.lines()).map(str::trim);
+    commands
+        .filter(|command| command.starts_with("seawall run ") || command.starts_with("--"))
+        .map(options)
+        .find(|options| options.iter().any(|option| KEEPING.contains(&option.as_str())))
+}
+
+/// The words from the first option up to the application's command.
+fn options(command: &str) -> Vec<String> {
+    let words = command.split_whitespace().take_while(|word| *word != "--");
+    words.skip_while(|word| !word.starts_with("--")).map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_the_command_that_keeps_the_file() {
+        for refusal in [
+            "`app` is out of date. Run `seawall restore --force`, or start once with `--make-newest 7`",
+            "it is out of date:\n  seawall restore --force -o app.db\n  seawall run --make-newest 7 -- ./shop --fast\n",
+        ] {
+            assert_eq!(options_to_keep_file(refusal).unwrap(), ["--make-newest", "7"]);
+        }
+    }
+
+    #[test]
+    fn prose_is_no_command() {
+        assert_eq!(options_to_keep_file("`app` is out of date: start once with --make-newest for each database"), None);
+    }
+}
