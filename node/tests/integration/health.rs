@@ -275,7 +275,7 @@ fn a_file_that_another_machine_took_over_is_not_safe_and_the_advice_brings_it_ba
     // The standbys lack the file.
     wait_for_summary(&machines, 2, "Safe: 1 database");
     machines.stop(1);
-    machines.start_with(1, &IDLE);
+    machines.start_with(1, &[&["--take-over"], &IDLE[..]].concat());
     wait_for("the second machine ships", TIMEOUT, || machines.command(1, &["sync", "app"]).status.success());
 
     application::write(&machines.database(), SEED, Some(4));

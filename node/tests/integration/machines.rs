@@ -236,7 +236,7 @@ fn an_application_finds_its_databases_on_whichever_machine_it_starts() {
     wait_for("the application runs on the second", TIMEOUT, || machines.folder(1).join("started").exists());
     assert_eq!(application::read_commits(&machines.folder(1).join("app.db")), 20);
 
-    // Back on the first, which has a new disk.
+    // Back on the first, which has a new disk. The second keeps running, with its file.
     machines.running[1].take().unwrap().kill();
     machines.start(1);
     let file = machines.folder(0).join("seawall.yml");
@@ -244,7 +244,7 @@ fn an_application_finds_its_databases_on_whichever_machine_it_starts() {
     std::fs::remove_dir_all(machines.folder(0)).unwrap();
     std::fs::create_dir(machines.folder(0)).unwrap();
     std::fs::write(file, yaml).unwrap();
-    machines.start_with(0, &APPLICATION);
+    machines.start_with(0, &[&["--take-over"], &APPLICATION[..]].concat());
     wait_for("the application runs on the first", TIMEOUT, || machines.folder(0).join("started").exists());
     assert_eq!(application::read_commits(&machines.database()), 20);
 }

@@ -69,10 +69,10 @@ impl TestDestination {
         self.0.lock().streamed
     }
 
-    /// All segments at the destination.
+    /// All segments at the destination, with their digests if they are encrypted.
     pub fn objects(&self) -> BTreeMap<String, Bytes> {
         let all = self.0.lock().objects.clone().into_iter();
-        all.filter(|(name, _)| name.ends_with(".seg")).collect()
+        all.filter(|(name, _)| name.contains(".seg")).collect()
     }
 
     /// Whether there is an object with `part` in its name, whatever it holds.
