@@ -37,6 +37,11 @@ impl FileNote {
     pub fn is_restored_as_newest(&self) -> bool {
         self.state.is_some_and(|state| state.txid > 0 && state.txid == self.stopped_at && !state.fenced)
     }
+
+    /// Whether somebody has restored an earlier state than the newest to the file.
+    pub fn is_rolled_back(&self) -> bool {
+        self.state.is_some_and(|state| state.txid > 0 && state.txid != self.stopped_at && !state.fenced)
+    }
 }
 
 impl ClaimRequest {

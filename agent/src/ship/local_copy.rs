@@ -47,8 +47,17 @@ impl LocalCopy {
     pub fn claim(self) -> ClaimRequest {
         let Self { file, note, moved } = self;
         let (noted, last_state, key) = (note.state, note.last_state(), note.key);
-        let is_restored_as_newest = note.is_restored_as_newest();
-        ClaimRequest { file, noted, moved, last_state, key, is_restored_as_newest, ..ClaimRequest::default() }
+        let (is_restored_as_newest, is_rolled_back) = (note.is_restored_as_newest(), note.is_rolled_back());
+        ClaimRequest {
+            file,
+            noted,
+            moved,
+            last_state,
+            key,
+            is_restored_as_newest,
+            is_rolled_back,
+            ..ClaimRequest::default()
+        }
     }
 
     /// The checksum of `head`, if this file, at `path`, shows that it has that state or has gone on from it. No symbolic

@@ -1,7 +1,7 @@
 //! Reads the commands that a refusal prints.
 
-/// The options that make a file the newest state.
-const KEEPING: [&str; 2] = ["--make-newest", "--new-lineage"];
+/// The option that makes a file the newest state.
+const KEEPING: &str = "--new-lineage";
 
 /// The options of `seawall run` with which `refusal` says to keep the refused file. They count only if they are printed
 /// as a command: between backticks, or on a line of their own.
@@ -11,7 +11,12 @@ pub(super) fn options_to_keep_file(refusal: &str) -> Option<Vec<String>> {
     commands
         .filter(|command| command.starts_with("seawall run ") || command.starts_with("--"))
         .map(options)
-        .find(|options| options.iter().any(|option| KEEPING.contains(&option.as_str())))
+        .find(|options| options.iter().any(|option| option == KEEPING))
+}
+
+/// The directory that `refusal` says to delete before the refused file can be kept, if any.
+pub(super) fn directory_to_delete(refusal: &str) -> Option<&str> {
+    Some(refusal.split_once("delete only ")?.1.split_once(", ")?.0)
 }
 
 /// The words from the first option up to the application's command.
@@ -27,15 +32,15 @@ mod tests {
     #[test]
     fn finds_the_command_that_keeps_the_file() {
         for refusal in [
-            "`app` is out of date. Run `seawall restore --force`, or start once with `--make-newest 7`",
-            "it is out of date:\n  seawall restore --force -o app.db\n  seawall run --make-newest 7 -- ./shop --fast\n",
+            "`app` is out of date. Run `seawall restore --force`, or start once with `--new-lineage app`",
+            "it is out of date:\n  seawall restore --force -o app.db\n  seawall run --new-lineage app -- ./shop --fast\n",
         ] {
-            assert_eq!(options_to_keep_file(refusal).unwrap(), ["--make-newest", "7"]);
+            assert_eq!(options_to_keep_file(refusal).unwrap(), ["--new-lineage", "app"]);
         }
     }
 
     #[test]
     fn prose_is_no_command() {
-        assert_eq!(options_to_keep_file("`app` is out of date: start once with --make-newest for each database"), None);
+        assert_eq!(options_to_keep_file("`app` is out of date: start once with --new-lineage for each database"), None);
     }
 }

@@ -88,7 +88,8 @@ async fn out_of_date(config: &RunConfig, node: &Node, name: &DatabaseName, by: S
     CommandError::failure(format!(
         "the application was not started, because `{name}` is out of date here: {cause}. To continue with the newest \
          state, move {directory} and all databases aside: the others may be out of date too. To keep these copies \
-         instead, stop the other machine, delete only {directory}, and start once with --new-lineage for each database",
+         instead, stop the other machine, delete only {directory}, and start once with `--new-lineage {name}`. \
+         Repeat that option for each other database",
         directory = config.node.data_dir.display()
     ))
 }

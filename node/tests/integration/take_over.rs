@@ -318,6 +318,23 @@ fn an_earlier_state_that_is_started_on_a_new_disk_stays_the_newest() {
 }
 
 #[test]
+fn a_rollback_to_before_the_last_deploy_stays_the_newest() {
+    let deployment = Deployment::new();
+    assert!(deployment.begin(10).process.terminate(TIMEOUT).success());
+    let moment = humantime::format_rfc3339_millis(std::time::SystemTime::now()).to_string();
+    let second = deployment.join("second");
+    second.write(5);
+    assert!(second.process.terminate(TIMEOUT).success());
+    let file = deployment.disk("third").join("app.db");
+    let restore = ["restore", "--timestamp", &moment, &deployment.url(), "-o", file.to_str().unwrap()];
+    assert!(seawall(restore).status.success());
+    let third = deployment.join("third");
+    third.write(1);
+    assert!(third.process.terminate(TIMEOUT).success());
+    assert_eq!(deployment.restore(&[]), Ok(11));
+}
+
+#[test]
 fn nobody_takes_over_from_a_manual_cluster_without_an_operator() {
     let deployment = Deployment::new();
     let disk = deployment.disk("first");

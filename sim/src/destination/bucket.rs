@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use seawall_destination::{Destination, ListedObject, NamedDestination, Retention, VerificationOptions, Windows};
+use seawall_proto::object_name::GENERATIONS;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::random::Stream;
@@ -157,10 +158,12 @@ impl Bucket {
     }
 
     /// Flips a random bit of a random intact object. Returns the object's name, or `None` if there is none.
+    ///
+    /// It spares the records of generations: a damaged one may stop uploads until an operator takes over.
     pub fn corrupt_one(&self) -> Option<String> {
         let world = world::current();
         let mut state = self.state();
-        let whole = |name: &String| !state.store.corrupted().contains(name);
+        let whole = |name: &String| !state.store.corrupted().contains(name) && !name.contains(GENERATIONS);
         let candidates: Vec<_> = state.store.list("").into_iter().filter(|object| object.size > 0).collect();
         let candidates: Vec<_> = candidates.into_iter().map(|object| object.name).filter(whole).collect();
         let (name, bit) = world.draw(Stream::Destination, |random| (random.pick(&candidates).cloned(), random.u64()));

@@ -4,6 +4,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use seawall_proto::object_name::GENERATIONS;
+
 use super::{disks, draw, snapshots, strike, wait};
 use crate::destination::BucketFaults;
 use crate::random::Random;
@@ -148,7 +150,7 @@ pub(super) async fn rot(stage: Arc<Stage>) {
         let Some(name) = name else { continue };
         let what = if loses { "lost" } else { "damaged" };
         strike(&stage, "object-rotten", || format!("{name} at {}, {what}", bucket.name()));
-        if everywhere {
+        if everywhere && !name.contains(GENERATIONS) {
             // The replacement must not be copied from these.
             for other in buckets.iter().filter(|other| other.name() != bucket.name()) {
                 other.corrupt(&name);

@@ -6,10 +6,12 @@ use seawall_proto::position::{Lineage, Txid};
 use super::fork::{has_all_of, last_object};
 use super::plan::Plan;
 use super::source::{Listing, RestoreSource};
-use super::{show_time, times};
+use super::{When, show_time, times};
 
 /// With how many ancestors a restore to a time compares clocks. Each costs a request.
 const ANCESTORS_COMPARED: usize = 8;
+/// How far a commit may be ahead of this machine's clock without a warning.
+const CLOCK_TOLERANCE_MS: i64 = 60_000;
 
 /// The warnings for a restore that has made this `plan` for `time`.
 pub(super) async fn about_time(
@@ -35,7 +37,30 @@ pub(super) async fn about_time(
             show_time(ended)
         )
     });
-    missed.into_iter().chain(overlap).collect()
+    let future = future_commit(source, listing, plan, UnixMillis::now()).await.map(|stamp| {
+        format!(
+            "the database may have had a newer state at that time: later commits are dated {}, so a clock is or was \
+             wrong. Choose the state with --txid, or leave out --timestamp for the newest one",
+            show_time(stamp)
+        )
+    });
+    missed.into_iter().chain(overlap).chain(future).collect()
+}
+
+/// The time of the newest commit, if `plan` leaves that out and it is well after `now`. Commit times never decrease, so
+/// one start with a clock that is ahead dates all later commits.
+async fn future_commit(
+    source: &dyn RestoreSource,
+    listing: &Listing,
+    plan: &Plan,
+    now: UnixMillis,
+) -> Option<UnixMillis> {
+    let last = last_object(listing, listing.newest(When::Newest)?)?;
+    if (last.name.lineage, last.name.last) == (plan.lineage, plan.target) {
+        return None;
+    }
+    let stamp = times::of_state(source, last, last.name.last).await.ok()?;
+    (stamp.0.saturating_sub(now.0) > CLOCK_TOLERANCE_MS).then_some(stamp)
 }
 
 /// An ancestor of `lineage` whose last commit is later than `time`, and when that was. If `lineage` has a state for
@@ -86,6 +111,22 @@ mod tests {
         let listing = Listing { objects, origins, ..Listing::default() };
         let missed = |(lineage, txid)| missed_after(&listing, (Lineage(lineage), Txid(txid)));
         assert_eq!([(1, 1), (1, 2), (3, 1), (5, 1)].map(missed), [None, None, Some(Lineage(4)), None]);
+    }
+
+    #[tokio::test]
+    async fn a_time_is_in_doubt_if_later_commits_are_dated_in_the_future() {
+        seawall_host::real::install();
+        let directory = tempfile::tempdir().unwrap();
+        let source = DestinationSource::new(Arc::new(FileDestination::new(directory.path())), "app".parse().unwrap());
+        let objects = vec![object(1, 1, 1), SourceObject { commit_time_ms: Some(900_000), ..object(1, 2, 2) }];
+        let listing = Listing { objects, ..Listing::default() };
+        let doubt = async |txid, now| {
+            let plan = Plan { lineage: Lineage(1), target: Txid(txid), steps: Vec::new() };
+            future_commit(&source, &listing, &plan, UnixMillis(now)).await
+        };
+        assert_eq!(doubt(1, 1000).await, Some(UnixMillis(900_000)));
+        assert_eq!(doubt(2, 1000).await, None, "nothing is left out");
+        assert_eq!(doubt(1, 899_000).await, None, "clocks always differ a little");
     }
 
     #[tokio::test]

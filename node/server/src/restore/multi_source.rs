@@ -10,6 +10,7 @@ use seawall_proto::checksum::Checksum;
 use seawall_proto::position::{Lineage, Position, Txid};
 
 use super::ancestry::add_origins;
+use super::chains::Chains;
 use super::plan::{self, Goal};
 use super::source::{ByteStream, Listing, PartRead, RestoreSource, SearchScope, SourceError, SourceObject};
 
@@ -34,8 +35,15 @@ impl MultiSource {
 
     async fn list_all(&self, scope: SearchScope) -> Result<Listing, SourceError> {
         let limit = if scope == SearchScope::Wide { LIST_WIDE_TIMEOUT } else { LIST_TIMEOUT };
-        let listings = self.sources.iter().map(|source| within(limit, source.as_ref(), source.list(scope)));
-        let listings = join_all(listings).await;
+        let list = |number: usize| within(limit, self.sources[number].as_ref(), self.sources[number].list(scope));
+        let mut listings = join_all((0..self.sources.len()).map(list)).await;
+        if let Some((cluster, _)) = self.dispute(&listings) {
+            // It may have moved on, and uploaded a snapshot, since it was asked.
+            listings[cluster] = list(cluster).await;
+        }
+        if let Some((_, error)) = self.dispute(&listings) {
+            return Err(error);
+        }
         let is_empty = |listing: &Result<Listing, _>| listing.as_ref().is_ok_and(|it| it.objects.is_empty());
         let empty = self.sources.iter().zip(&listings).filter(|(_, listing)| is_empty(listing));
         let directories = empty.map(|(source, _)| source.describe()).filter(|url| url.starts_with("file://"));
@@ -46,6 +54,25 @@ impl MultiSource {
             merged.warnings.extend(warnings);
         }
         Ok(merged)
+    }
+
+    /// The number of a cluster, and an error, if a destination has a later state that may not include the cluster's
+    /// newest one. Either the cluster's nodes were reset, or somebody else has stored that state.
+    fn dispute(&self, listings: &[Result<Listing, SourceError>]) -> Option<(usize, SourceError)> {
+        let listed = || listings.iter().enumerate().filter_map(|(number, it)| Some((number, it.as_ref().ok()?)));
+        let heads = listed().filter(|(_, it)| !it.head_is_stale).filter_map(|(number, it)| Some((number, it.head?)));
+        let (cluster, head) = heads.max_by_key(|(_, head)| (head.lineage, head.txid))?;
+        let mut destinations = listed().filter(|(_, listing)| listing.head.is_none());
+        let (other, txid) =
+            destinations.find_map(|(number, it)| Some((number, unrelated_after(head, &it.objects)?)))?;
+        let cause = format!(
+            "{} ends at txid {}, but {} has txid {txid}, and no commits that lead there. Restore from the one that \
+             you trust, without the other. If the cluster's nodes were not reset, find out who has stored that object",
+            self.sources[cluster].describe(),
+            head.txid,
+            self.sources[other].describe()
+        );
+        Some((cluster, SourceError::Unusable { origin: self.shown.clone(), cause }))
     }
 
     /// Lists what follows `reached`, according to the first source that can be listed.
@@ -208,6 +235,15 @@ fn merge<'a>(found: Vec<(usize, Listing)>, name: impl Fn(usize) -> &'a str, coun
         }
     }
     merged
+}
+
+/// The last txid of `objects`, if that is after `head`, and only a snapshot leads there.
+fn unrelated_after(head: Position, objects: &[SourceObject]) -> Option<Txid> {
+    let last = plan::last_of(objects, head.lineage).filter(|last| *last > head.txid)?;
+    let changes = Chains::new(objects, |index| !plan::is_snapshot(&objects[index]));
+    let is_continued = changes.plan(head.lineage, Some(head.txid), Goal::Newest).is_ok()
+        || changes.plan_over(head.lineage, head.txid).is_some();
+    (!is_continued && leads_to(objects, Position { txid: last, ..head })).then_some(last)
 }
 
 /// Whether a chain of `objects` leads to `state`, according to their names.

@@ -58,6 +58,20 @@ fn a_cluster_that_lost_its_newest_states_does_not_hide_what_it_had_uploaded() {
 }
 
 #[test]
+fn a_later_state_counts_against_a_cluster_only_if_commits_lead_there() {
+    let at = |level, first, last| {
+        let object = object(0, 1, first, last);
+        SourceObject { name: ObjectName { level, ..object.name }, ..object }
+    };
+    let unrelated = |objects: &[SourceObject]| unrelated_after(position(1, 3), objects);
+    assert_eq!(unrelated(&[at(Level::Log, 1, 3), at(Level::Snapshot, 1, 9)]), Some(Txid(9)));
+    assert_eq!(unrelated(&[at(Level::Snapshot, 1, 9), at(Level::Log, 10, 11)]), Some(Txid(11)));
+    assert_eq!(unrelated(&[at(Level::Log, 3, 9), at(Level::Snapshot, 1, 9)]), None);
+    assert_eq!(unrelated(&[at(Level::Two, 2, 9), at(Level::Snapshot, 1, 9)]), None);
+    assert_eq!(unrelated(&[at(Level::Snapshot, 1, 3)]), None);
+}
+
+#[test]
 fn sources_that_contradict_each_other_are_named_once() {
     let mut other = object(0, 1, 1, 3);
     other.name.checksum_after = Checksum(99);

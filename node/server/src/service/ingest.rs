@@ -220,7 +220,7 @@ impl Shared {
             displaced_copy,
             judged,
             is_forced: request.is_forced,
-            is_chosen: request.new_lineage,
+            is_chosen: request.new_lineage || request.is_rolled_back,
         };
         let command = v1::Command { command: Some(v1::command::Command::Claim(claim)) };
         match self.replica.propose(command, Bytes::new()).await {
