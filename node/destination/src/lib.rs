@@ -130,6 +130,10 @@ pub enum DestinationError {
 pub trait Destination: Send + Sync + 'static {
     /// Its URL for display, without secrets.
     fn url(&self) -> &str;
+    /// The server that has it, if the URL does not say that: `s3://bucket` is another place at each endpoint.
+    fn endpoint(&self) -> Option<&str> {
+        None
+    }
     /// Tests what the destination supports, and warns in the log if something is missing.
     /// [`Destination::creates_conditionally`] relies on the result. Leaves nothing behind.
     ///

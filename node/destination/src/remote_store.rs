@@ -25,6 +25,10 @@ const MAX_PAGES: usize = 1_000_000;
 pub(super) trait RemoteStore: Send + Sync + 'static {
     /// Its URL for display, without secrets.
     fn url(&self) -> &str;
+    /// As [`Destination::endpoint`].
+    fn endpoint(&self) -> Option<&str> {
+        None
+    }
     /// How long a request may make no progress.
     fn timeout(&self) -> Duration;
     /// The most bytes that [`RemoteStore::put`] takes.
@@ -102,6 +106,10 @@ impl<S: RemoteStore> StoreDestination<S> {
 impl<S: RemoteStore> Destination for StoreDestination<S> {
     fn url(&self) -> &str {
         self.store.url()
+    }
+
+    fn endpoint(&self) -> Option<&str> {
+        self.store.endpoint()
     }
 
     async fn probe(&self) -> Result<(), DestinationError> {

@@ -99,6 +99,10 @@ impl RemoteStore for AzureStore {
         &self.options.url
     }
 
+    fn endpoint(&self) -> Option<&str> {
+        Some(&self.options.endpoint)
+    }
+
     fn timeout(&self) -> Duration {
         self.options.timeout
     }

@@ -159,6 +159,10 @@ impl Destination for EncryptedDestination {
         self.inner.url()
     }
 
+    fn endpoint(&self) -> Option<&str> {
+        self.inner.endpoint()
+    }
+
     async fn probe(&self) -> Result<(), DestinationError> {
         self.inner.probe().await
     }

@@ -95,6 +95,10 @@ impl RemoteStore for GoogleStore {
         &self.options.url
     }
 
+    fn endpoint(&self) -> Option<&str> {
+        Some(&self.options.endpoint)
+    }
+
     fn timeout(&self) -> Duration {
         self.options.timeout
     }

@@ -133,6 +133,10 @@ impl RemoteStore for S3Store {
         &self.options.url
     }
 
+    fn endpoint(&self) -> Option<&str> {
+        self.options.endpoint.as_deref()
+    }
+
     fn timeout(&self) -> Duration {
         self.options.timeout
     }

@@ -64,10 +64,11 @@ impl Destinations {
     }
 }
 
-/// Tells one URL from another, as in
+/// Tells one URL or endpoint from another, as in
 /// [`DestinationProgress::url_checksum`](seawall_proto::v1::DestinationProgress::url_checksum); never 0.
 pub(super) fn url_checksum(destination: &NamedDestination) -> u32 {
-    crc32c::crc32c(destination.destination.url().trim_end_matches('/').as_bytes()).max(1)
+    let parts = [destination.destination.url(), destination.destination.endpoint().unwrap_or_default()];
+    crc32c::crc32c(parts.map(|part| part.trim_end_matches('/')).join(" ").as_bytes()).max(1)
 }
 
 /// What the cluster has agreed that `destination` has of a database; `None` if that is about another lineage or URL.
@@ -83,4 +84,33 @@ pub(crate) fn agreed_progress<'a>(
 /// Whether these are clones of each other.
 pub(super) fn is_same(one: &NamedDestination, other: &NamedDestination) -> bool {
     one.name == other.name && Arc::ptr_eq(&one.destination, &other.destination)
+}
+
+#[cfg(test)]
+mod tests {
+    use seawall_destination::{DestinationConfig, DestinationOptions, Retention, VerificationOptions, Windows, open};
+
+    use super::*;
+
+    fn checksum(url: &str) -> u32 {
+        let config = DestinationConfig {
+            name: "a".to_owned(),
+            url: url.to_owned(),
+            windows: Windows::default(),
+            retention: Retention::default(),
+            verification: VerificationOptions::default(),
+            options: DestinationOptions::default(),
+            encrypt: None,
+        };
+        url_checksum(&open(&config, &|_| None).unwrap())
+    }
+
+    #[test]
+    fn the_same_bucket_at_another_endpoint_is_another_place() {
+        for bucket in ["s3://bucket", "gs://bucket"] {
+            let [one, same, other] = ["one", "one/", "other"].map(|host| format!("{bucket}?endpoint=http://{host}"));
+            assert_eq!(checksum(&one), checksum(&same));
+            assert_ne!(checksum(&one), checksum(&other));
+        }
+    }
 }
