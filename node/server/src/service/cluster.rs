@@ -365,10 +365,10 @@ fn merge(
     // The leader of the newest known term. An older one that was isolated may still believe that it leads.
     let term = newest(&own);
     let leader = own.nodes.iter().find(|node| node.role == "leader" && node.term == term).map(|node| node.id);
-    let votes = |node: &&v1::NodeStatus| layout.voters.contains(&node.id);
-    let is_lost = |node: &&v1::NodeStatus| !node.reachable || layout.is_emptied(node);
-    let lost: Vec<u64> = own.nodes.iter().filter(votes).filter(is_lost).map(|node| node.id).collect();
-    let reachable = own.nodes.iter().filter(votes).count() - lost.len();
+    // A machine that has lost its data may be listed twice: as itself, and as the member that it was.
+    let counts = |id: &u64| own.nodes.iter().any(|node| node.id == *id && node.reachable && !layout.is_emptied(node));
+    let lost: Vec<u64> = layout.voters.iter().copied().filter(|id| !counts(id)).collect();
+    let reachable = layout.voters.len() - lost.len();
     let needed = majority(layout.voters.len());
     // Without a majority, nobody leads, whatever a node believes.
     let leader = leader.filter(|_| reachable >= needed);
@@ -531,6 +531,13 @@ mod tests {
         let forming = Layout { is_formed: false, ..layout() };
         let waiting = v1::GetStatusResponse { problem: "waiting".to_owned(), ..view(1, "learner", 0, "own") };
         assert_eq!(merge(&forming, waiting, vec![emptied(2), emptied(3)]).problem, "waiting");
+    }
+
+    #[test]
+    fn a_voter_that_is_listed_twice_is_lost_once() {
+        let answers = vec![(1, Some(view(1, "learner", 0, "x"))), (2, None), (3, None)];
+        let merged = merge(&layout(), view(1, "learner", 0, "own"), answers);
+        assert!(merged.problem.starts_with("no majority: 0 of 3 nodes"), "{}", merged.problem);
     }
 
     #[test]
