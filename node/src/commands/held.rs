@@ -10,7 +10,7 @@ use super::error::CommandError;
 use crate::config::AgentConfig;
 
 /// How long another agent has to go away. Keep-alives end the connections of a dead machine within ten seconds.
-const GONE_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const GONE_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Waits until no other agent has a database of `config`, unless this one may `take_over`. Returns the cluster's status.

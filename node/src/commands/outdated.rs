@@ -22,6 +22,7 @@ use seawall_server::service::ingest::{is_same_place, may_follow, other_copy};
 use super::ask::ask;
 use super::blank::is_blank;
 use super::error::CommandError;
+use super::held::GONE_TIMEOUT;
 use super::restore_sources::BackupLocation;
 use crate::config::DatabaseConfig;
 
@@ -166,14 +167,15 @@ pub(super) async fn refuse_left_behind(
 /// Waits until the agent has claimed these databases, and fails if it is refused. Their content or another agent may
 /// still speak against that, so the application must not write before.
 pub(super) async fn wait_for_claims(databases: &Databases, names: &[DatabaseName]) -> Result<(), CommandError> {
-    let deadline = Instant::now() + CLAIM_TIMEOUT;
+    // A machine that has just died still looks connected to a new leader.
+    let (deadline, gone_by) = (Instant::now() + CLAIM_TIMEOUT, Instant::now() + GONE_TIMEOUT);
     if !names.is_empty() {
         tracing::info!(databases = names.len(), "claiming databases before the application starts");
     }
     for name in names {
         loop {
             let status = databases.get(name).map(|database| database.status()).unwrap_or_default();
-            if status.state == DatabaseState::Refused || status.is_held {
+            if status.state == DatabaseState::Refused || status.is_held && Instant::now() >= gone_by {
                 let cause = status.last_error.unwrap_or_default();
                 return Err(CommandError::failure(format!("the application was not started, because {cause}")));
             } else if status.epoch.0 > 0 {

@@ -22,6 +22,15 @@ pub struct Machines {
     pub running: Vec<Option<Process>>,
 }
 
+/// A test that fails shows what the machines have logged.
+impl Drop for Machines {
+    fn drop(&mut self) {
+        for index in (0..self.running.len()).filter(|_| std::thread::panicking()) {
+            eprintln!("machine {index}:\n{}", std::fs::read_to_string(self.log(index)).unwrap_or_default());
+        }
+    }
+}
+
 impl Machines {
     pub fn new(count: usize) -> Self {
         let directory = tempfile::tempdir().unwrap();
