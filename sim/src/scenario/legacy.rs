@@ -154,7 +154,12 @@ async fn gives_back(stage: &Stage, source: &Source, head: &Position, bucket: usi
         Ok(given) => format!("it returned {}", given.position),
         Err(error) => error.to_string(),
     };
-    let (name, bucket) = (source.name(), stage.cluster.buckets()[bucket].name());
+    let (name, bucket) = (source.name(), &stage.cluster.buckets()[bucket]);
+    // It may have expired during the restore.
+    if has_expired(bucket, name, head.lineage) {
+        return;
+    }
+    let bucket = bucket.name();
     let text =
         format!("`{name}` was at {head} when its cluster was lost, but {bucket} cannot restore that state: {what}");
     world::current().violate(LEFT_ALONE, text);
