@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use clap::Args;
+use clap::{Args, ValueEnum};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -25,8 +25,8 @@ pub(super) struct Operate {
     /// How many steps each sequence has.
     #[arg(long, default_value_t = 30)]
     steps: usize,
-    /// The moves to choose from. By default, those that the program passes.
-    #[arg(long, value_delimiter = ',', default_values_t = Move::PASSED.to_vec())]
+    /// The moves to choose from.
+    #[arg(long, value_delimiter = ',', default_values_t = Move::value_variants().to_vec())]
     moves: Vec<Move>,
     /// Only set-ups with so many machines.
     #[arg(long)]

@@ -86,12 +86,12 @@ impl Machine {
 
     /// Starts Seawall without the application.
     pub(super) fn start(&mut self) -> anyhow::Result<()> {
-        self.spawn(&[])
+        self.spawn(Vec::new())
     }
 
     /// Starts Seawall with these options and the application, and waits for what comes of it.
     pub(super) fn try_application(&mut self, options: &[&str]) -> anyhow::Result<Start> {
-        self.spawn(&[options, &APPLICATION].concat())?;
+        self.spawn([self.identity.clone(), words(options), words(&APPLICATION)].concat())?;
         let running = self.running.as_mut().context("it was started")?;
         match running.started.recv_timeout(LIMIT) {
             Ok(()) => Ok(Start::Running),
@@ -168,12 +168,11 @@ impl Machine {
         self.disk.with_extension("log")
     }
 
-    fn spawn(&mut self, arguments: &[&str]) -> anyhow::Result<()> {
+    fn spawn(&mut self, arguments: Vec<OsString>) -> anyhow::Result<()> {
         let log_start = fs::read(self.log()).map_or(0, |log| log.len());
         let (say_started, started) = channel();
         let launch = Launch::new(&self.name, self.tool.program(), self.log())
             .arguments(["run"])
-            .arguments(&self.identity)
             .arguments(arguments)
             .directory(&self.disk)
             // Nobody listens to a machine that is gone.

@@ -99,9 +99,6 @@ pub(crate) enum Move {
 }
 
 impl Move {
-    /// The moves that the program passes in any order. `docs/chaos.md` says what goes wrong with the others.
-    pub(crate) const PASSED: &[Self] = &[Self::Deploy, Self::Overlap, Self::Crash, Self::LoseDisk, Self::Relocate];
-
     fn is_possible(self, setup: Setup) -> bool {
         match self {
             Self::LoseCluster => setup.size == Size::Three,
