@@ -12,6 +12,7 @@ use seawall_host::{process, time};
 use seawall_proto::database_name::DatabaseName;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
+use crate::ClaimOptions;
 use crate::capture::with_wal;
 use crate::databases::Databases;
 use crate::finder::{FileEvent, Finder, Ring};
@@ -32,10 +33,7 @@ pub(crate) struct Common {
     pub(crate) agent_id: u64,
     pub(crate) cluster: Cluster,
     pub(crate) sizes: AgentSizes,
-    /// See [`DriverConfig::trusts_restores`].
-    pub(crate) trusts_restores: bool,
-    /// See [`DriverConfig::is_forced`].
-    pub(crate) is_forced: bool,
+    pub(crate) claims: Arc<ClaimOptions>,
     /// See [`DriverConfig::known_defects`].
     pub(crate) known_defects: Arc<Mutex<BTreeSet<String>>>,
     /// See [`DriverConfig::sync_turn`].
@@ -154,9 +152,9 @@ impl Fleet {
 
     /// Starts to ship a database, which is listed, or was found below `root`.
     fn add(&mut self, config: DatabaseConfig, root: Option<Arc<Path>>) {
-        let DatabaseConfig { path, name, take_over, new_lineage } = config;
+        let DatabaseConfig { path, name, take_over } = config;
         let shared = Arc::new(Shared::default());
-        let Common { agent_id, cluster, sizes, trusts_restores, is_forced, known_defects, sync_turn } = &self.common;
+        let Common { agent_id, cluster, sizes, claims, known_defects, sync_turn } = &self.common;
         let label = label_of(&path);
         self.databases.insert(DatabaseHandle {
             name: name.clone(),
@@ -170,9 +168,7 @@ impl Fleet {
             root,
             name,
             take_over,
-            new_lineage,
-            trusts_restores: *trusts_restores,
-            is_forced: *is_forced,
+            claims: Arc::clone(claims),
             agent_id: *agent_id,
             label,
             sizes: sizes.clone(),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, join, join_all};
+use seawall_history::{GenerationId, Note};
 use seawall_host::net::{Address, Credentials, Server};
 use seawall_host::task::OwnedTask;
 use seawall_host::{local, random, task, time};
@@ -45,7 +46,6 @@ pub use leader_client::{LeaderClient, Leaderless, Refusal, Reply};
 pub use placement::Placement;
 pub use receipt::Receipt;
 pub use search::{InvalidSearch, Search};
-pub use ship::{LocalCopy, compare_copies};
 pub use sizes::AgentSizes;
 pub use status::{DatabaseState, DatabaseStatus};
 pub use which_cluster::{Verdict, WhichCluster};
@@ -72,8 +72,6 @@ pub struct DatabaseConfig {
     pub name: DatabaseName,
     /// Claim it even while another agent is shipping it.
     pub take_over: bool,
-    /// Make this copy the newest state, whatever it contains.
-    pub new_lineage: bool,
 }
 
 /// The configuration of an agent.
@@ -93,12 +91,34 @@ pub struct AgentConfig {
     pub credentials: Option<Arc<dyn Credentials>>,
     /// Where it runs.
     pub placement: Placement,
-    /// This process has compared restored files with the destinations, and starts an application on them. A new cluster
-    /// then follows them even if the previous writer's last commits turn up later.
-    pub trusts_restores: bool,
+    /// What its claims insist on.
+    pub claims: ClaimOptions,
+}
+
+/// What an agent's claims insist on, beyond what its files show.
+#[derive(Clone, Debug, Default)]
+pub struct ClaimOptions {
     /// An operator gave `--take-over`: the cluster may also take the databases over from another cluster at the
     /// destinations.
     pub is_forced: bool,
+    /// An operator gave `--make-newest`: files replace the newest states of these generations.
+    pub make_newest: Vec<GenerationId>,
+    /// The notes of the files that this process has restored, after taking their databases over. Not every file system
+    /// keeps a note.
+    pub restored: BTreeMap<DatabaseName, Note>,
+    /// For the command that a refusal advises.
+    pub access: BackupAccess,
+}
+
+/// How `seawall restore` reaches the backups from this machine. By default, it is given their URL and nothing else.
+#[derive(Clone, Debug, Default)]
+pub struct BackupAccess {
+    /// A configuration file that has the cluster and the destinations, with their credentials.
+    pub config: Option<PathBuf>,
+    /// Without one: the options in the URLs of destinations, such as `?region=auto`, by the destinations' names.
+    pub queries: BTreeMap<String, String>,
+    /// The file with the private key that decrypts the backups.
+    pub identity: Option<PathBuf>,
 }
 
 /// Why an agent did not start.
@@ -183,8 +203,7 @@ impl Agent {
                 agent_id,
                 cluster,
                 sizes: config.sizes,
-                trusts_restores: config.trusts_restores,
-                is_forced: config.is_forced,
+                claims: Arc::new(config.claims.clone()),
                 known_defects: Arc::default(),
                 sync_turn: Arc::new(Semaphore::new(1)),
             },
@@ -263,13 +282,13 @@ impl Agent {
     }
 }
 
-/// Records in the files of these databases how far they were shipped, in case they are about to move.
+/// Records in the files of these databases that everything was shipped, in case they are about to move.
 fn note_stops<'a>(databases: impl Iterator<Item = &'a DatabaseHandle>) -> BoxFuture<'static, ()> {
     let files: Vec<_> = databases.map(|it| (it.path.clone(), Arc::clone(&it.shared))).collect();
     Box::pin(async move {
         let noting = task::blocking(move || {
             for (path, shared) in &files {
-                shared.note.stopped(path, shared.status().head);
+                shared.note.stopped(path);
             }
             // This comes last, because it takes syncs, and the time may not be enough for all.
             for (path, shared) in &files {
@@ -360,7 +379,7 @@ impl DatabaseHandle {
 
     /// Describes the file as one whose commits are not acknowledged.
     fn unshipped(&self, kind: Kind) -> UnshippedFile {
-        let (file, name, problem) = (label_of(&self.path), self.name.to_string(), self.status().explain(&self.name));
+        let (file, name, problem) = (label_of(&self.path), self.name.to_string(), self.status().explain());
         UnshippedFile { file, name, problem, kind: kind.into(), waited_ms: 0 }
     }
 

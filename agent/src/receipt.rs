@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use seawall_proto::position::{Epoch, Position, Txid};
+use seawall_proto::position::{Epoch, Incarnation, Position, Txid};
 use seawall_proto::v1::AwaitReceiptRequest;
 
 use crate::{DatabaseHandle, SyncError};
@@ -14,6 +14,8 @@ use crate::{DatabaseHandle, SyncError};
 pub struct Receipt {
     /// The uuid of the cluster that has it; empty if its nodes are too old to say.
     pub cluster: Bytes,
+    /// The database in that cluster.
+    pub incarnation: Incarnation,
     /// The state that a majority of nodes has on disk.
     pub position: Position,
     /// The epoch it was shipped under.
@@ -51,7 +53,7 @@ impl DatabaseHandle {
     ) -> Result<Receipt, SyncError> {
         let request = AwaitReceiptRequest {
             database: self.name.to_string(),
-            lineage: receipt.position.lineage.0,
+            incarnation: receipt.incarnation.0,
             txid: receipt.position.txid.0,
             timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
             ..wanted

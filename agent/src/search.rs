@@ -1,6 +1,5 @@
 //! Which files of a directory are databases to ship, and their names. Pure.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use globset::{GlobBuilder, GlobMatcher};
@@ -21,8 +20,6 @@ pub struct Search {
     name: String,
     /// Claim them even while another agent is shipping them.
     pub take_over: bool,
-    /// The databases whose copies here become their newest state, whatever they contain.
-    pub new_lineage: BTreeSet<DatabaseName>,
 }
 
 /// A search that is not valid.
@@ -45,7 +42,7 @@ pub enum InvalidSearch {
 impl PartialEq for Search {
     fn eq(&self, other: &Self) -> bool {
         let settings = |it: &Self| (it.directory.clone(), it.pattern.glob().clone(), it.name.clone(), it.take_over);
-        settings(self) == settings(other) && self.new_lineage == other.new_lineage
+        settings(self) == settings(other)
     }
 }
 
@@ -64,7 +61,7 @@ impl Search {
             return Err(InvalidSearch::SameName(name));
         }
         named(&name, "a").map_err(InvalidSearch::Name)?;
-        Ok(Self { directory, pattern, name, take_over: false, new_lineage: BTreeSet::new() })
+        Ok(Self { directory, pattern, name, take_over: false })
     }
 
     /// Where it searches.
@@ -118,12 +115,7 @@ impl Search {
             return None;
         }
         let name = named(&self.name, &below.to_string_lossy());
-        Some(name.map(|name| DatabaseConfig {
-            path: path.to_owned(),
-            take_over: self.take_over,
-            new_lineage: self.new_lineage.contains(&name),
-            name,
-        }))
+        Some(name.map(|name| DatabaseConfig { path: path.to_owned(), take_over: self.take_over, name }))
     }
 }
 
@@ -204,7 +196,6 @@ mod tests {
             path: path.into(),
             name: name.parse().unwrap(),
             take_over: false,
-            new_lineage: false,
         };
         let search = || vec![Search::new("/srv".into(), "*.db", "{stem}".to_owned()).unwrap()];
         let covers = |listed: &[DatabaseConfig], searches: &[Search]| {

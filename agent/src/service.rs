@@ -91,7 +91,6 @@ impl agent_server::Agent for Service {
         };
         Ok(Response::new(SyncResponse {
             database: request.database,
-            lineage: receipt.position.lineage.0,
             epoch: receipt.epoch.0,
             txid: receipt.position.txid.0,
             checksum: receipt.position.checksum.0,

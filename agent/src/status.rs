@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::{Epoch, Position, Txid};
 
 /// What the agent is doing with a database.
@@ -86,8 +85,8 @@ pub(crate) enum Protection {
 }
 
 impl DatabaseStatus {
-    /// Why commits of the database `name` are not acknowledged yet, and what to do, for people.
-    pub(crate) fn explain(&self, name: &DatabaseName) -> String {
+    /// Why commits of the database are not acknowledged yet, and what to do, for people.
+    pub(crate) fn explain(&self) -> String {
         let error = self.last_error.as_deref();
         match self.state {
             DatabaseState::Opening => error.unwrap_or("it is being opened").to_owned(),
@@ -101,10 +100,10 @@ impl DatabaseStatus {
             },
             DatabaseState::Resyncing => "it is being compared with the cluster's copy".to_owned(),
             DatabaseState::Live => "its commits are on their way to the cluster".to_owned(),
-            DatabaseState::Fenced => format!(
-                "another machine has taken it over. Stop the application that uses this file. If this file is the one \
-                 to keep, stop the other machine's Seawall instead, and restart this one once with --new-lineage {name}"
-            ),
+            DatabaseState::Fenced => "another machine has taken it over. Stop the application that uses this file. If \
+                                      this file is the one to keep, stop the other machine's Seawall instead, and \
+                                      restart this one: it then says what to do"
+                .to_owned(),
             DatabaseState::Stopped => "it is no longer shipped".to_owned(),
         }
     }

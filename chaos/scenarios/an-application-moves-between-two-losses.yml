@@ -1,4 +1,4 @@
-about: All nodes are lost for good, and an application moves to another machine by `cp -a`, which copies the number of its file. The next cluster is lost too. The old machine is the first to reach the third one, which must refuse it.
+about: All nodes are lost for good, and an application moves to another machine by `cp -a` after a power cut. If the next cluster refuses that copy, the operator keeps it as advised. That cluster is lost too. The old machine is the first to reach the third one, which must refuse it.
 ci: true
 lasts: 16s
 destinations:

@@ -1,4 +1,4 @@
-about: A second cluster is started with the same configuration and a copy of the database, and both use the same destinations. Neither may delete or adopt anything of the other's, and a restore must ask which history is meant.
+about: A second cluster is started with the same configuration and a copy of the database, and both use the same destinations. The copy must be refused, with advice. The first cluster must keep its receipts and its history.
 lasts: 40s
 insecure: true
 destinations:

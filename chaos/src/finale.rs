@@ -109,7 +109,7 @@ pub(crate) fn restore(stage: &Stage, most: usize, say: Say<'_>) -> anyhow::Resul
         stage.recorder().source_at_rest(&agent.database, &journal)?;
         for (origin, source) in stage.sources(&agent.database) {
             let copy = Some(copy.path().to_owned());
-            let (database, wanted) = (agent.database.clone(), stage.recorder().newest(&agent.database));
+            let (database, wanted) = (agent.database.clone(), Wanted::default());
             work.push(Restore { database, origin, source, wanted, at_rest: true, copy });
         }
         let before_losses = losses_ms.iter().map(|ms| Wanted { as_of_ms: Some(*ms), ..Wanted::default() });

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod advice;
 pub mod application;
 pub mod cli;
 pub mod destination;

@@ -1,5 +1,7 @@
 //! Reads the logs of programs.
 
+use std::time::SystemTime;
+
 use serde::Deserialize;
 
 /// What must never be in a log.
@@ -26,8 +28,8 @@ pub(crate) enum Said {
         database: String,
         /// The epoch that it was granted.
         epoch: u64,
-        /// The head's lineage.
-        lineage: u64,
+        /// When it was logged.
+        time: SystemTime,
         /// The head's txid.
         txid: u64,
     },
@@ -35,6 +37,7 @@ pub(crate) enum Said {
 
 #[derive(Deserialize)]
 struct Line {
+    timestamp: String,
     fields: Claimed,
 }
 
@@ -43,7 +46,6 @@ struct Claimed {
     message: String,
     database: String,
     epoch: u64,
-    lineage: String,
     txid: u64,
 }
 
@@ -52,10 +54,9 @@ pub(crate) fn said(line: &str) -> Option<Said> {
     if COMPLAINTS.iter().any(|complaint| line.contains(complaint)) {
         return Some(Said::Complaint(line.to_owned()));
     }
-    let Claimed { message, database, epoch, lineage, txid } = serde_json::from_str::<Line>(line).ok()?.fields;
-    // Lineages have 16 hexadecimal digits, except for the numbered ones.
-    let lineage = u64::from_str_radix(&lineage, if lineage.len() == 16 { 16 } else { 10 }).ok()?;
-    (message == "claimed").then_some(Said::Claim { database, epoch, lineage, txid })
+    let Line { timestamp, fields: Claimed { message, database, epoch, txid } } = serde_json::from_str(line).ok()?;
+    let time = humantime::parse_rfc3339(&timestamp).ok()?;
+    (message == "claimed").then_some(Said::Claim { database, epoch, time, txid })
 }
 
 /// The error with which a program has ended, from its error output. It may have several lines.
@@ -89,8 +90,9 @@ mod tests {
     #[test]
     fn hears_claims_and_panics_and_nothing_else() {
         let line = r#"{"timestamp":"2026-11-22T20:00:00Z","level":"INFO","fields":{"message":"claimed","database":"app",
-            "epoch":2,"lineage":"0199c3a1f20bc4de","txid":17},"target":"seawall_agent::ship::driver"}"#;
-        let claim = Said::Claim { database: "app".to_owned(), epoch: 2, lineage: 0x0199_c3a1_f20b_c4de, txid: 17 };
+            "epoch":2,"generation":"0199c3a1f20bc4de","txid":17},"target":"seawall_agent::ship::driver"}"#;
+        let time = humantime::parse_rfc3339("2026-11-22T20:00:00Z").unwrap();
+        let claim = Said::Claim { database: "app".to_owned(), epoch: 2, time, txid: 17 };
         assert_eq!(said(line), Some(claim));
         assert_eq!(said(&line.replace("claimed", "trouble")), None);
         assert!(matches!(said("thread 'main' panicked at src/main.rs:1:1:"), Some(Said::Complaint(_))));

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use crate::history::{Event, Recorder, RestoredContent, Wanted};
 use crate::journal;
 use crate::stage::Stage;
-use crate::tool::{Source, ToolError, show_lineage};
+use crate::tool::{Source, ToolError};
 
 /// How long restoring a small database may take.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -74,15 +74,11 @@ impl Restore {
 }
 
 /// The arguments of `seawall restore` that select the state.
-pub(crate) fn arguments(wanted: Wanted, recorder: &Recorder) -> impl Iterator<Item = OsString> {
+fn arguments(wanted: Wanted, recorder: &Recorder) -> impl Iterator<Item = OsString> {
     let time = |as_of_ms| {
         let ago = Duration::from_millis(recorder.elapsed_ms().saturating_sub(as_of_ms));
         humantime::format_rfc3339_millis(SystemTime::now() - ago).to_string()
     };
-    let told = [
-        ("--txid", wanted.txid.map(|txid| txid.to_string())),
-        ("--lineage", wanted.lineage.map(show_lineage)),
-        ("--timestamp", wanted.as_of_ms.map(time)),
-    ];
+    let told = [("--txid", wanted.txid.map(|txid| txid.to_string())), ("--timestamp", wanted.as_of_ms.map(time))];
     told.into_iter().filter_map(|(flag, value)| Some([flag.into(), value?.into()])).flatten()
 }

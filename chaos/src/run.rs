@@ -205,8 +205,10 @@ fn read_logs(stage: &Stage) {
             let (process, agent) = (process.clone(), process.clone());
             match said(line) {
                 Some(Said::Complaint(line)) => stage.recorder().record(Event::Complained { process, line }),
-                Some(Said::Claim { database, epoch, lineage, txid }) => {
-                    stage.recorder().record(Event::Claimed { agent, database, epoch, lineage, txid })
+                Some(Said::Claim { database, epoch, time, txid }) => {
+                    let ago_ms = time.elapsed().unwrap_or_default().as_millis() as u64;
+                    let logged_ms = stage.recorder().elapsed_ms().saturating_sub(ago_ms);
+                    stage.recorder().record(Event::Claimed { agent, database, epoch, logged_ms, txid })
                 }
                 None => continue,
             };

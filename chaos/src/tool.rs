@@ -280,11 +280,7 @@ fn parse(output: &Output, expected: &[i32]) -> Result<Value, ToolError> {
 }
 
 fn position(answer: &Value) -> Option<Position> {
-    Some(Position {
-        lineage: lineage(answer.get("lineage")?.as_str()?)?,
-        txid: answer.get("txid")?.as_u64()?,
-        checksum: answer.get("checksum")?.as_str()?.to_owned(),
-    })
+    Some(Position { txid: answer.get("txid")?.as_u64()?, checksum: answer.get("checksum")?.as_str()?.to_owned() })
 }
 
 fn promise(answer: &Value) -> Option<Promise> {
@@ -295,16 +291,6 @@ fn promise(answer: &Value) -> Option<Promise> {
         epoch: answer.get("epoch")?.as_u64()?,
         destinations: destinations.collect::<Option<_>>()?,
     })
-}
-
-/// Formats the number of a lineage.
-pub(crate) fn show_lineage(lineage: u64) -> String {
-    if lineage >> 32 == 0 { lineage.to_string() } else { format!("{lineage:016x}") }
-}
-
-/// Parses the number of a lineage. Consecutive numbers are decimal, all others have 16 hexadecimal digits.
-fn lineage(text: &str) -> Option<u64> {
-    if text.len() == 16 { u64::from_str_radix(text, 16).ok() } else { text.parse().ok() }
 }
 
 #[cfg(test)]
@@ -324,7 +310,7 @@ mod tests {
     #[test]
     fn reads_what_sync_prints_and_nothing_less() {
         let mut answer = serde_json::json!({
-            "database": "app", "lineage": "1", "epoch": 2, "txid": 3, "checksum": "0000000000c0ffee",
+            "database": "app", "epoch": 2, "txid": 3, "checksum": "0000000000c0ffee",
             "receipt": { "quorum": 3, "destinations": { "s3": 2 } },
         });
         let promised = promise(&answer).unwrap();

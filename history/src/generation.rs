@@ -1,9 +1,63 @@
 //! Generations: who may upload.
 
+use std::fmt;
 use std::str::FromStr;
 
 use seawall_proto::cluster_uuid::{self, Uuid};
-use seawall_proto::position::Epoch;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::state::Ancestry;
+
+/// Names a generation: a stretch of a database's history that one writer has shipped to one cluster.
+///
+/// A new cluster, a recovery, the start of a single machine, another writer and `--take-over` each begin one. An
+/// election does not.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct GenerationId(pub u64);
+
+impl GenerationId {
+    /// The generation that the agent with this random id begins in `cluster`, after those in `ancestry`.
+    ///
+    /// All databases that an agent claims at its start get the same one, so one `--make-newest` names them all.
+    pub fn begun_by(agent_id: u64, cluster: &[u8], ancestry: &Ancestry) -> Self {
+        let mut id = Self(xxh3_64(&[&agent_id.to_le_bytes(), cluster].concat()));
+        while id.0 == 0 || ancestry.reach(id).is_some() {
+            id.0 = id.0.wrapping_add(1);
+        }
+        id
+    }
+}
+
+impl fmt::Display for GenerationId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// The text is not a [`GenerationId`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("not a generation: `seawall history` lists them, such as 9c3a1f20bc4de019")]
+pub struct InvalidGeneration;
+
+impl FromStr for GenerationId {
+    type Err = InvalidGeneration;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let id = u64::from_str_radix(text, 16).ok().map(Self);
+        id.filter(|id| id.0 != 0 && id.to_string() == text).ok_or(InvalidGeneration)
+    }
+}
+
+/// Who ships a database: a hash of a host name and a path. The default is nobody.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Writer(pub u64);
+
+impl Writer {
+    /// The writer with this label, such as `web-1:/data/app.db`.
+    pub fn of(label: &str) -> Self {
+        Self(xxh3_64(label.as_bytes()))
+    }
+}
 
 /// Whether another cluster may take a database over without an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,29 +93,27 @@ impl FromStr for Takeover {
     }
 }
 
-/// A cluster as the uploader of one database. If any field changes, another generation begins. An election changes
-/// none.
+/// A generation as the author of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Generation {
+    /// Its name; 0 while the database is being restored, before its first claim.
+    pub id: GenerationId,
     /// The cluster. A recovery gives it another uuid.
     pub cluster: Uuid,
-    /// Where a single machine runs, because copies of its data directory share the uuid. 0 for other clusters.
-    pub place: u64,
+    /// The index of the log entry with which it began. That orders the generations of one cluster.
+    pub index: u64,
     /// Whether another cluster may take over from it.
     pub takeover: Takeover,
-    /// The epoch of the last claim with `--take-over`; 0 if there was none.
-    pub forced_in: Epoch,
 }
 
 impl Generation {
-    /// Whether `other` is of the same cluster, or of one that this cluster was recovered from.
-    pub fn descends_from(&self, other: &Self) -> bool {
-        self.cluster == other.cluster || cluster_uuid::continues(&self.cluster, &other.cluster)
+    /// Whether `other` is this generation, or an earlier one of its cluster.
+    pub fn succeeds(&self, other: &Self) -> bool {
+        self.cluster == other.cluster && (self.id == other.id || self.index > other.index)
     }
 
-    /// Whether `other` is the same cluster at another place: a copy of its data directory, or the same machine before
-    /// a reboot.
-    pub fn is_copy_of(&self, other: &Self) -> bool {
-        self.cluster == other.cluster && self.place != other.place
+    /// Whether its cluster was recovered from that of `other`.
+    pub fn is_recovered_from(&self, other: &Self) -> bool {
+        cluster_uuid::continues(&self.cluster, &other.cluster)
     }
 }

@@ -4,11 +4,12 @@
 //! that, little-endian.
 
 use prost::Message;
-use seawall_proto::position::{Epoch, Lineage};
+use seawall_proto::position::Txid;
 use seawall_proto::v1;
 use seawall_proto::v1::generation_record::Kind;
 
-use crate::generation::{Generation, Takeover};
+use crate::generation::{Generation, GenerationId, Takeover};
+use crate::timeline::Timeline;
 
 const MAGIC: &[u8] = b"SEAWGEN";
 const VERSION: u8 = 1;
@@ -18,10 +19,12 @@ const VERSION: u8 = 1;
 pub enum RecordKind {
     /// From here on, earlier generations get no receipts.
     Take,
-    /// It is about to change the newest state. This directly follows its take.
+    /// It is about to upload. This directly follows a take of its cluster.
     Start,
     /// It gives the database back without having changed it. This directly follows its take, instead of a start.
     End,
+    /// The database was removed. All earlier objects may be deleted.
+    Removal,
 }
 
 /// One record. It is created only if its number is free, and never changes.
@@ -31,8 +34,10 @@ pub struct Record {
     pub kind: RecordKind,
     /// Who says it.
     pub generation: Generation,
-    /// The lineage of the last start, in this record or before it. So the highest record is the only one to read.
-    pub started: Option<Lineage>,
+    /// In the second of two takes: the txid that was the newest after the first. Nothing later has a receipt.
+    pub settled: Option<Txid>,
+    /// The starts so far, with this record.
+    pub timeline: Timeline,
     /// The host and the path of the database, for people. Empty at encrypted destinations.
     pub holder: String,
     /// When it was written, in milliseconds since 1970, for people. No decision depends on it.
@@ -52,23 +57,25 @@ pub enum RecordError {
 
 impl Record {
     /// No record is longer than this, in bytes.
-    pub const MAX_BYTES: u64 = 4 << 10;
+    pub const MAX_BYTES: u64 = 256 << 10;
 
     /// Its bytes.
     pub fn encode(&self) -> Vec<u8> {
-        let Generation { cluster, place, takeover, forced_in } = self.generation;
+        let Generation { id, cluster, index, takeover } = self.generation;
         let kind = match self.kind {
             RecordKind::Take => Kind::Take,
             RecordKind::Start => Kind::Start,
             RecordKind::End => Kind::End,
+            RecordKind::Removal => Kind::Removal,
         };
         let message = v1::GenerationRecord {
             kind: kind.into(),
             cluster: cluster.to_vec().into(),
-            place,
+            generation: id.0,
+            index,
             is_manual: takeover == Takeover::Manual,
-            forced_in: forced_in.0,
-            started: self.started.unwrap_or_default().0,
+            settled: self.settled.map(|settled| settled.0),
+            timeline: Some(self.timeline.to_message()),
             holder: self.holder.clone(),
             time_ms: self.time_ms,
         };
@@ -97,30 +104,32 @@ impl Record {
             Kind::Take => RecordKind::Take,
             Kind::Start => RecordKind::Start,
             Kind::End => RecordKind::End,
+            Kind::Removal => RecordKind::Removal,
         };
         let generation = Generation {
             cluster: message.cluster[..].try_into().ok()?,
-            place: message.place,
+            id: GenerationId(message.generation),
+            index: message.index,
             takeover: if message.is_manual { Takeover::Manual } else { Takeover::Auto },
-            forced_in: Epoch(message.forced_in),
         };
-        let started = (message.started != 0).then_some(Lineage(message.started));
+        let (settled, timeline) = (message.settled.map(Txid), Timeline::from_message(&message.timeline?)?);
         let holder = message.holder.replace(char::is_control, " ");
-        Some(Self { kind, generation, started, holder, time_ms: message.time_ms })
+        Some(Self { kind, generation, settled, timeline, holder, time_ms: message.time_ms })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::timeline::tests::deployed;
 
     /// Stored records have to stay readable, so these bytes never change.
     const GOLDEN: &[u8] = include_bytes!("../golden/v1/start.record");
 
     fn start() -> Record {
-        let generation = Generation { cluster: [7; 16], place: 9, takeover: Takeover::Manual, forced_in: Epoch(3) };
-        let (started, holder) = (Some(Lineage(5)), "host:/srv/app.db".to_owned());
-        Record { kind: RecordKind::Start, generation, started, holder, time_ms: 1_700_000_000_000 }
+        let generation = Generation { id: GenerationId(40), cluster: [7; 16], index: 9, takeover: Takeover::Manual };
+        let (timeline, holder) = (deployed(), "host:/srv/app.db".to_owned());
+        Record { kind: RecordKind::Start, generation, settled: None, timeline, holder, time_ms: 1_700_000_000_000 }
     }
 
     #[test]
@@ -131,8 +140,8 @@ mod tests {
 
     #[test]
     fn every_kind_is_read_back() {
-        for kind in [RecordKind::Take, RecordKind::Start, RecordKind::End] {
-            let record = Record { kind, started: None, ..start() };
+        for kind in [RecordKind::Take, RecordKind::Start, RecordKind::End, RecordKind::Removal] {
+            let record = Record { kind, settled: Some(Txid(0)), ..start() };
             assert_eq!(Record::decode(&record.encode()), Ok(record));
         }
     }

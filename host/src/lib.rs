@@ -15,9 +15,11 @@ pub mod process;
 pub mod random;
 pub mod real;
 pub mod shared_file;
+mod shell;
 pub mod task;
 pub mod time;
 pub mod watch;
 mod world;
 
+pub use shell::shell_word;
 pub use world::{World, install, install_for_thread};

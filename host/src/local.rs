@@ -140,20 +140,10 @@ pub fn file_system(path: &Path) -> io::Result<u64> {
     Ok(rustix::fs::statvfs(path)?.f_fsid)
 }
 
-/// The content of `/etc/machine-id`, if there is any: many containers have none.
-pub fn machine_id() -> Option<Vec<u8>> {
-    fs::read("/etc/machine-id").ok().filter(|id| !id.trim_ascii().is_empty())
-}
-
-/// A number that the kernel has drawn when the machine started.
-pub fn boot_id() -> Option<Vec<u8>> {
-    fs::read("/proc/sys/kernel/random/boot_id").ok()
-}
-
-/// An extended attribute of a file, at most 256 bytes. `None` if the file has no such attribute, or its file system
+/// An extended attribute of a file, at most 1024 bytes. `None` if the file has no such attribute, or its file system
 /// does not support them.
 pub fn attribute(path: &Path, name: &str) -> Option<Vec<u8>> {
-    let mut value = [0; 256];
+    let mut value = [0; 1024];
     let length = rustix::fs::getxattr(path, name, &mut value).ok()?;
     Some(value[..length].to_vec())
 }
@@ -164,6 +154,14 @@ pub fn attribute(path: &Path, name: &str) -> Option<Vec<u8>> {
 /// As [`resolve`], or whatever `setxattr` gives: not every file system has attributes.
 pub fn set_attribute(path: &Path, name: &str, value: &[u8]) -> io::Result<()> {
     Ok(rustix::fs::lsetxattr(resolve(path)?, name, value, rustix::fs::XattrFlags::empty())?)
+}
+
+/// Waits until the attributes of the file at `path` are on disk.
+///
+/// # Errors
+/// As [`resolve`], or whatever `open` or `fsync` give.
+pub fn sync_attributes(path: &Path) -> io::Result<()> {
+    crate::shared_file::SharedFile::open(&resolve(path)?)?.sync()
 }
 
 /// Waits until what an application has written to the WAL at `path` is on disk. No symbolic link is followed.

@@ -103,6 +103,10 @@ impl SharedFile {
         Ok(Stat::from(&self.file.metadata()?))
     }
 
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        self.file.sync_all()
+    }
+
     /// How many bytes it takes on disk: fewer than its length if it is sparse or compressed.
     ///
     /// # Errors

@@ -54,8 +54,7 @@ def place(request):
     name = next((name for name in names if name in RATES), None)
     rest = [part for part in names[names.index(name) + 1 :] if part] if name else []
     if request.bucket == "seawall":
-        # Behind the lineage.
-        return name, rest[1] if len(rest) > 1 else None
+        return name, rest[0].removeprefix("@") or None if rest else None
     return name, str(int(rest[0], 16)) if rest else None
 
 

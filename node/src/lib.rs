@@ -2,14 +2,17 @@
 //! own, which are re-exported here.
 
 mod alerts;
+mod cluster_status;
 pub mod commands;
 pub mod config;
 pub mod demo;
 pub mod import;
 mod live_settings;
+mod location;
 mod page;
 pub mod reconfigure;
 mod reload;
+pub mod run;
 
 pub use seawall_destination as destination;
 pub use seawall_replica::{consensus, fold_task, membership, space, state, store};

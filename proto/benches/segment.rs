@@ -7,7 +7,7 @@ use std::hint::black_box;
 use bytes::Bytes;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Lineage, PageNumber, PageSize, Txid};
+use seawall_proto::position::{PageNumber, PageSize, Txid};
 use seawall_proto::segment::{SegmentDecoder, SegmentEncoder, SegmentHeader, SegmentKind, concat, squash};
 
 const PAGE_SIZE: usize = 4096;
@@ -41,7 +41,6 @@ fn encode(pages: &[Vec<u8>], per_transaction: u32, first: u64) -> Vec<Bytes> {
     let transactions = (pages.len() as u64).div_ceil(per_transaction.into());
     let mut encoder = SegmentEncoder::new(SegmentHeader {
         page_size: PageSize::new(PAGE_SIZE as u32).unwrap(),
-        lineage: Lineage(1),
         first: Txid(first),
         last: Txid(first + transactions - 1),
         checksum_before: Checksum(0),

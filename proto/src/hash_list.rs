@@ -1,4 +1,4 @@
-//! Lists of page hashes at a destination: `<database>/@<lineage>/hashes/<txid>-<checksum>-<page size>`.
+//! Lists of page hashes at a destination: `<database>/@hashes/<txid>-<start>-<checksum>-<page size>`.
 //!
 //! A list has the hash of each page of one state, from page 1 on, as 8 bytes (little-endian); the lock page has 0. Their
 //! XOR is the checksum in the name, which proves the list. Another cluster reads it to learn which pages differ from its
@@ -8,7 +8,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::checksum::Checksum;
-use crate::position::{Lineage, PageSize, Position, Txid};
+use crate::position::{PageSize, Position, Txid};
 
 /// The length of a hash, in bytes.
 pub const HASH_BYTES: u64 = 8;
@@ -18,19 +18,19 @@ pub const HASH_BYTES: u64 = 8;
 pub struct HashListName {
     /// The state of the pages.
     pub state: Position,
+    /// As in [`ObjectName`](crate::object_name::ObjectName).
+    pub start: u64,
     /// The size of the pages.
     pub page_size: PageSize,
 }
 
 /// The text is not the name of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a list of page hashes: expected @LINEAGE/hashes/TXID-CHECKSUM-PAGESIZE")]
+#[error("not a list of page hashes: expected @hashes/TXID-START-CHECKSUM-PAGESIZE")]
 pub struct InvalidHashListName;
 
-/// The prefix of a lineage's lists, below their database.
-pub fn hash_lists(lineage: Lineage) -> String {
-    format!("@{lineage}/hashes/")
-}
+/// The prefix of the lists, below their database.
+pub const HASH_LISTS: &str = "@hashes/";
 
 /// The hashes in the bytes of a list. Bytes after the last whole hash are ignored.
 pub fn read_hashes(bytes: &[u8]) -> impl Iterator<Item = Checksum> {
@@ -40,8 +40,8 @@ pub fn read_hashes(bytes: &[u8]) -> impl Iterator<Item = Checksum> {
 
 impl fmt::Display for HashListName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Position { lineage, txid, checksum } = self.state;
-        write!(f, "{}{:016x}-{checksum}-{}", hash_lists(lineage), txid.0, self.page_size.bytes())
+        let Position { txid, checksum } = self.state;
+        write!(f, "{HASH_LISTS}{:016x}-{:08x}-{checksum}-{}", txid.0, self.start, self.page_size.bytes())
     }
 }
 
@@ -50,12 +50,11 @@ impl FromStr for HashListName {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let parse = || {
-            let (lineage, list) = text.strip_prefix('@')?.split_once("/hashes/")?;
-            let mut parts = list.split('-');
+            let mut parts = text.strip_prefix(HASH_LISTS)?.split('-');
             let mut hex = || u64::from_str_radix(parts.next()?, 16).ok();
-            let (txid, checksum) = (Txid(hex()?), Checksum(hex()?));
+            let (txid, start, checksum) = (Txid(hex()?), hex()?, Checksum(hex()?));
             let page_size = PageSize::new(parts.next()?.parse().ok()?).ok()?;
-            let name = Self { state: Position { lineage: lineage.parse().ok()?, txid, checksum }, page_size };
+            let name = Self { state: Position { txid, checksum }, start, page_size };
             // Accept only the exact spelling that this module writes.
             (name.to_string() == text).then_some(name)
         };
@@ -71,11 +70,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn names_read_back(lineage in 1..u64::MAX, txid: u64, checksum: u64, size in 9..17_u32) {
-            let state = Position { lineage: Lineage(lineage), txid: Txid(txid), checksum: Checksum(checksum) };
-            let name = HashListName { state, page_size: PageSize::new(1 << size).unwrap() };
+        fn names_read_back(start: u64, txid: u64, checksum: u64, size in 9..17_u32) {
+            let state = Position { txid: Txid(txid), checksum: Checksum(checksum) };
+            let name = HashListName { state, start, page_size: PageSize::new(1 << size).unwrap() };
             prop_assert_eq!(name.to_string().parse(), Ok(name));
-            prop_assert!(name.to_string().starts_with(&hash_lists(state.lineage)));
+            prop_assert!(name.to_string().starts_with(HASH_LISTS));
             prop_assert!(name.to_string().parse::<crate::object_name::ObjectName>().is_err());
         }
 

@@ -5,8 +5,6 @@ pub mod checksum;
 pub mod cluster_uuid;
 mod database_key;
 pub mod database_name;
-pub mod file_note;
-pub mod handover;
 pub mod hash_list;
 pub mod object_name;
 pub mod position;

@@ -1,14 +1,10 @@
-//! Names of objects at a destination: `<database>/@<lineage>/<folder>/<first>-<last>-<checksum after>.seg`.
-//!
-//! The folder is the level, or names the state of another lineage that the object continues:
-//! `after-<lineage>-<txid>`.
+//! Names of objects at a destination: `<database>/@<level>/<first>-<last>-<start>-<checksum after>.seg`.
 
 use std::fmt;
 use std::str::FromStr;
 
 use crate::checksum::Checksum;
-use crate::cluster_uuid::Uuid;
-use crate::position::{Lineage, Txid};
+use crate::position::{Position, Txid};
 use crate::segment::{SegmentHeader, SegmentKind, SegmentSummary};
 
 /// How an object was made.
@@ -59,34 +55,29 @@ impl FromStr for Level {
 /// The name of an object below its database. It describes the content, so objects are immutable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ObjectName {
-    /// The history it belongs to.
-    pub lineage: Lineage,
     /// How it was made.
     pub level: Level,
     /// The first transaction inside; 1 for a snapshot.
     pub first: Txid,
     /// The last transaction inside.
     pub last: Txid,
+    /// The number of the record with which its uploader started at the destination; 0 for what a node has itself.
+    pub start: u64,
     /// The database's checksum after the last transaction.
     pub checksum_after: Checksum,
-    /// The state of another lineage that this object continues, as lineage and txid. Only an object of level 0 with the
-    /// first transaction has one: it then contains only the pages that differ from that state.
-    pub base: Option<(Lineage, Txid)>,
 }
 
 /// The path is not the name of an object in this layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not an object name: expected @LINEAGE/LEVEL/FIRST-LAST-CHECKSUM.seg")]
+#[error("not an object name: expected @LEVEL/FIRST-LAST-START-CHECKSUM.seg")]
 pub struct InvalidObjectName;
 
 /// How an object's content contradicts its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ObjectMismatch {
     /// It has other transactions.
-    #[error("it holds transactions {first} to {last} of lineage {lineage}")]
+    #[error("it holds transactions {first} to {last}")]
     Transactions {
-        /// Their lineage.
-        lineage: Lineage,
         /// The first.
         first: Txid,
         /// The last.
@@ -113,13 +104,12 @@ impl ObjectName {
     /// # Errors
     /// They contradict each other.
     pub fn check_header(&self, header: &SegmentHeader) -> Result<(), ObjectMismatch> {
-        let SegmentHeader { lineage, first, last, kind, .. } = *header;
-        if (lineage, first, last) != (self.lineage, self.first, self.last) {
-            return Err(ObjectMismatch::Transactions { lineage, first, last });
+        let SegmentHeader { first, last, kind, .. } = *header;
+        if (first, last) != (self.first, self.last) {
+            return Err(ObjectMismatch::Transactions { first, last });
         }
         let fits = match self.level {
-            // It has every transaction, or is a skip. Only the footer shows that a skip has no pages.
-            Level::Log => !header.is_snapshot(),
+            Level::Log => kind != SegmentKind::Squashed,
             Level::One | Level::Two => kind == SegmentKind::Squashed,
             Level::Snapshot => header.is_snapshot(),
         };
@@ -143,40 +133,23 @@ impl ObjectName {
     /// They contradict each other.
     pub fn check(&self, summary: &SegmentSummary) -> Result<(), ObjectMismatch> {
         self.check_header(&summary.header)?;
-        if self.level == Level::Log && summary.header.kind == SegmentKind::Squashed && summary.pages > 0 {
-            return Err(ObjectMismatch::Level(self.level));
-        }
         self.check_state(summary.header.last, summary.checksum_after)
     }
 
-    /// The folder that the object is in, within its lineage.
-    pub fn folder(&self) -> String {
-        match self.base {
-            None => self.level.to_string(),
-            Some((lineage, txid)) => format!("{AFTER}{lineage}-{:016x}", txid.0),
-        }
+    /// The state that it leads to.
+    pub const fn position(&self) -> Position {
+        Position { txid: self.last, checksum: self.checksum_after }
     }
 
-    /// The level of the objects in a folder, and the state that they continue; `None` if it has another name.
-    pub fn parse_folder(folder: &str) -> Option<(Level, Option<(Lineage, Txid)>)> {
-        let Some(base) = folder.strip_prefix(AFTER) else { return Some((folder.parse().ok()?, None)) };
-        let (lineage, txid) = base.split_once('-')?;
-        let txid = u64::from_str_radix(txid, 16).ok().filter(|txid| *txid > 0)?;
-        Some((Level::Log, Some((lineage.parse().ok()?, Txid(txid)))))
+    /// Whether `other` has the same content, perhaps from another uploader.
+    pub fn has_content_of(&self, other: &Self) -> bool {
+        *self == Self { start: self.start, ..*other }
     }
-}
-
-/// What the folder of objects that continue another lineage begins with.
-const AFTER: &str = "after-";
-
-/// The name of a lineage's [`crate::v1::Origin`], below its database.
-pub fn origin_name(lineage: Lineage) -> String {
-    format!("@{lineage}/origin")
 }
 
 /// The prefix of objects that contain every transaction from `first` on, below their database.
-pub fn log_prefix(lineage: Lineage, first: Txid) -> String {
-    format!("@{lineage}/{}/{:016x}-", Level::Log, first.0)
+pub fn log_prefix(first: Txid) -> String {
+    format!("@{}/{:016x}-", Level::Log, first.0)
 }
 
 /// The prefix of the records of generations, below their database.
@@ -193,30 +166,10 @@ pub fn number_of_record(name: &str) -> Option<u64> {
     (record_name(number) == name).then_some(number)
 }
 
-/// How the names of recovery marks begin. They are at the root of a destination.
-pub const RECOVERY_MARKS: &str = ".seawall-recovery-";
-
-/// The name of the empty object which says that a recovery has given up the nodes with this uuid. It leaves out which
-/// node began or recovered the cluster, so that the name of the next one follows from it.
-pub fn recovery_mark_name(cluster: &[u8]) -> String {
-    format!("{RECOVERY_MARKS}{:016x}", cluster.last_chunk().copied().map_or(0, u64::from_be_bytes))
-}
-
-/// A uuid that the recovery mark with this name applies to.
-pub fn cluster_of_recovery_mark(name: &str) -> Option<Uuid> {
-    let cluster = u128::from_str_radix(name.strip_prefix(RECOVERY_MARKS)?, 16).ok()?.to_be_bytes();
-    (recovery_mark_name(&cluster) == name).then_some(cluster)
-}
-
-/// The lineage of an origin, by its name.
-pub fn lineage_of_origin(name: &str) -> Option<Lineage> {
-    name.strip_prefix('@')?.strip_suffix("/origin")?.parse().ok()
-}
-
 impl fmt::Display for ObjectName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { lineage, first, last, checksum_after, .. } = self;
-        write!(f, "@{lineage}/{}/{:016x}-{:016x}-{checksum_after}.seg", self.folder(), first.0, last.0)
+        let Self { level, first, last, start, checksum_after } = self;
+        write!(f, "@{level}/{:016x}-{:016x}-{start:08x}-{checksum_after}.seg", first.0, last.0)
     }
 }
 
@@ -225,25 +178,13 @@ impl FromStr for ObjectName {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let parse = || {
-            let (lineage, rest) = text.strip_prefix('@')?.split_once('/')?;
-            let (folder, file) = rest.split_once('/')?;
-            let (level, base) = Self::parse_folder(folder)?;
+            let (level, file) = text.strip_prefix('@')?.split_once('/')?;
             let mut numbers = file.strip_suffix(".seg")?.split('-');
-            let mut hex = || {
-                let digits = numbers.next().filter(|digits| digits.len() == 16)?;
-                u64::from_str_radix(digits, 16).ok()
-            };
-            let (first, last, checksum) = (hex()?, hex()?, hex()?);
-            let name = Self {
-                lineage: lineage.parse().ok()?,
-                level,
-                first: Txid(first),
-                last: Txid(last),
-                checksum_after: Checksum(checksum),
-                base,
-            };
-            // Accept only the exact spelling that this module writes: no plus signs, capitals or leading zeros.
-            let is_range = 1 <= first && first <= last && (base.is_none() || first == 1);
+            let mut hex = || u64::from_str_radix(numbers.next()?, 16).ok();
+            let (first, last, start, checksum_after) = (Txid(hex()?), Txid(hex()?), hex()?, Checksum(hex()?));
+            let name = Self { level: level.parse().ok()?, first, last, start, checksum_after };
+            let is_range = Txid::NONE < first && first <= last && last.0 < u64::MAX;
+            // Accept only the exact spelling that this module writes: no plus signs, capitals or more zeros.
             (name.to_string() == text && is_range).then_some(name)
         };
         parse().ok_or(InvalidObjectName)
@@ -258,14 +199,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn names_read_back(lineage in 1..u64::MAX, first in 1..u64::MAX, more in 0..1000_u64, checksum: u64, level in 0..4) {
+        fn names_read_back(start: u64, first in 1..u64::MAX - 1000, more in 0..1000_u64, checksum: u64, level in 0..4) {
             let level = [Level::Log, Level::One, Level::Two, Level::Snapshot][level as usize];
-            let (last, checksum_after) = (Txid(first.saturating_add(more)), Checksum(checksum));
-            let name = ObjectName { lineage: Lineage(lineage), level, first: Txid(first), last, checksum_after, base: None };
+            let (last, checksum_after) = (Txid(first + more), Checksum(checksum));
+            let name = ObjectName { level, first: Txid(first), last, start, checksum_after };
             prop_assert_eq!(name.to_string().parse(), Ok(name));
-            let base = Some((Lineage(first), last));
-            let continued = ObjectName { level: Level::Log, first: Txid(1), base, ..name };
-            prop_assert_eq!(continued.to_string().parse(), Ok(continued));
         }
 
         #[test]
@@ -281,24 +219,33 @@ mod tests {
         assert_eq!(record_name(0x1f), "@generations/000000000000001f");
         assert_eq!(number_of_record(&record_name(0x1f)), Some(0x1f));
         assert!(record_name(0xff) < record_name(0x100));
-        for odd in ["@generations/1", "@generations/+00000000000000f", "@generations/000000000000001F", "@1/origin"] {
+        for odd in ["@generations/1", "@generations/+00000000000000f", "@generations/000000000000001F", "@1/other"] {
             assert_eq!(number_of_record(odd), None, "{odd}");
         }
     }
 
     #[test]
     fn refuses_other_spellings() {
-        let good = "@1/0/0000000000000001-000000000000000a-00000000000000ff.seg";
-        assert!(good.parse::<ObjectName>().is_ok());
-        for (from, to) in [("@1", "@01"), ("@1", "1"), ("/0/", "/3/"), ("0a-", "0A-"), (".seg", ".tmp"), ("01-", "0b-")]
-        {
+        let good = "@0/0000000000000001-000000000000000a-0000001f-00000000000000ff.seg";
+        let (first, last, checksum_after) = (Txid(1), Txid(10), Checksum(255));
+        assert_eq!(good.parse(), Ok(ObjectName { level: Level::Log, first, last, start: 31, checksum_after }));
+        assert!(good.starts_with(&log_prefix(first)));
+        let changes = [
+            ("@0", "@00"),
+            ("@0", "0"),
+            ("@0", "@3"),
+            ("0a-", "0A-"),
+            ("-0", "-+"),
+            ("1f-", "01f-"),
+            ("0000001f-", ""),
+            (".seg", "-0.seg"),
+            (".seg", ".tmp"),
+            ("01-", "00-"),
+            ("01-", "0b-"),
+            ("000000000000000a", "ffffffffffffffff"),
+        ];
+        for (from, to) in changes {
             let bad = good.replacen(from, to, 1);
-            assert_eq!(bad.parse::<ObjectName>(), Err(InvalidObjectName), "{bad}");
-        }
-        let continued = "@1/after-7-000000000000001f/0000000000000001-0000000000000001-00000000000000ff.seg";
-        assert_eq!(continued.parse::<ObjectName>().map(|name| name.base), Ok(Some((Lineage(7), Txid(31)))));
-        for (from, to) in [("7-", "07-"), ("-0", "-+"), ("1f", "1F"), ("01-", "02-"), ("1f/", "1f/0/"), ("7-", "0-")] {
-            let bad = continued.replacen(from, to, 1);
             assert_eq!(bad.parse::<ObjectName>(), Err(InvalidObjectName), "{bad}");
         }
     }

@@ -1,11 +1,12 @@
 //! Positions, which identify exact states of a database.
 
 use std::fmt;
-use std::str::FromStr;
 
 use crate::checksum::Checksum;
+use crate::v1;
 
-/// The number of a captured commit: 1, 2, 3 …; 0 stands for "none yet", the empty database.
+/// The number of a transaction in a database's history. Txids only grow, but may skip numbers. 0 stands for "none yet",
+/// the empty database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Txid(pub u64);
 
@@ -26,59 +27,27 @@ impl fmt::Display for Txid {
     }
 }
 
-/// One history of a database, unique across all clusters: 42 bits are the time when it began, in milliseconds since
-/// 1970, and 22 are random. So a later lineage is greater, whichever cluster began it.
+/// Tells a database in a cluster from one of the same name that was removed, or that another cluster has. A later one
+/// is greater: 42 bits are the time of its first claim, in milliseconds since 1970, and 22 are random.
 ///
-/// Older versions numbered lineages from 1. These numbers remain valid, and are older than all others.
+/// Only nodes and agents know it. A database's history goes on across incarnations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Lineage(pub u64);
+pub struct Incarnation(pub u64);
 
-impl Lineage {
+impl Incarnation {
     const RANDOM_BITS: u32 = 22;
-    /// Smaller numbers come from older versions.
-    const FIRST_UNIQUE: u64 = 1 << 32;
 
-    /// A lineage that begins at `time_ms`, milliseconds since 1970.
+    /// An incarnation that begins at `time_ms`, milliseconds since 1970.
     pub fn new(time_ms: i64, random: u64) -> Self {
-        const MAX_TIME: u64 = u64::MAX >> Lineage::RANDOM_BITS;
-        let time = u64::try_from(time_ms).unwrap_or_default().clamp(Self::FIRST_UNIQUE >> Self::RANDOM_BITS, MAX_TIME);
+        const MAX_TIME: u64 = u64::MAX >> Incarnation::RANDOM_BITS;
+        let time = u64::try_from(time_ms).unwrap_or_default().clamp(1, MAX_TIME);
         Self(time << Self::RANDOM_BITS | random & ((1 << Self::RANDOM_BITS) - 1))
     }
-
-    /// When it began, in milliseconds since 1970; 0 if an older version numbered it.
-    pub const fn began_ms(self) -> i64 {
-        if self.0 < Self::FIRST_UNIQUE { 0 } else { (self.0 >> Self::RANDOM_BITS) as i64 }
-    }
-
-    /// This lineage, or one that begins just after `other` if this one does not.
-    #[must_use]
-    pub fn after(self, other: Self) -> Self {
-        if self > other {
-            self
-        } else {
-            Self::new(other.began_ms().saturating_add(1), self.0).max(Self(other.0.saturating_add(1)))
-        }
-    }
 }
 
-impl fmt::Display for Lineage {
+impl fmt::Display for Incarnation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0 < Self::FIRST_UNIQUE { self.0.fmt(f) } else { write!(f, "{:016x}", self.0) }
-    }
-}
-
-/// The text is not a lineage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a lineage: `seawall history` lists them, such as 0199c3a1f20bc4de")]
-pub struct InvalidLineage;
-
-impl FromStr for Lineage {
-    type Err = InvalidLineage;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let number = if text.len() == 16 { u64::from_str_radix(text, 16).ok() } else { text.parse().ok() };
-        // Accept only the exact spelling of [`Lineage`]'s `Display`: no plus signs, capitals or leading zeros.
-        number.map(Self).filter(|it| it.0 > 0 && it.to_string() == text).ok_or(InvalidLineage)
+        write!(f, "{:x}", self.0)
     }
 }
 
@@ -100,8 +69,6 @@ impl fmt::Display for Epoch {
 /// Names one exact database state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Position {
-    /// Its lineage.
-    pub lineage: Lineage,
     /// The last transaction it includes.
     pub txid: Txid,
     /// The checksum of the whole database after that transaction.
@@ -110,7 +77,25 @@ pub struct Position {
 
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "@{}/{}/{}", self.lineage, self.txid, self.checksum)
+        write!(f, "{}/{}", self.txid, self.checksum)
+    }
+}
+
+impl From<&v1::Head> for Position {
+    fn from(head: &v1::Head) -> Self {
+        Self { txid: Txid(head.txid), checksum: Checksum(head.checksum) }
+    }
+}
+
+impl From<v1::State> for Position {
+    fn from(state: v1::State) -> Self {
+        Self { txid: Txid(state.txid), checksum: Checksum(state.checksum) }
+    }
+}
+
+impl From<Position> for v1::State {
+    fn from(position: Position) -> Self {
+        Self { txid: position.txid.0, checksum: position.checksum.0 }
     }
 }
 

@@ -83,7 +83,7 @@ fn large_numbers_in_any_place_allocate_little() {
             seal(&mut forged, tables, index - 4);
             seal(&mut forged, index, end - 4);
             let crc = crc32c::crc32c(&forged[..end]).to_le_bytes();
-            forged[end + 68..end + 72].copy_from_slice(&crc);
+            forged[end + 60..end + 64].copy_from_slice(&crc);
             let length = forged.len();
             seal(&mut forged, end, length - 8);
             let forged = Bytes::from(forged);

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use common::{Commit, PAGE_SIZE, decode, encode, events, header, history, log, squashed};
 use proptest::prelude::*;
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Lineage, PageNumber, PageSize, Txid};
+use seawall_proto::position::{PageNumber, PageSize, Txid};
 use seawall_proto::segment::{
-    EncodeError, InvalidHeader, MAX_FRAME_BYTES, MergeError, SegmentDecoder, SegmentEncoder, SegmentError,
-    SegmentEvent, SegmentFooter, SegmentHeader, SegmentIndex, SegmentKind, concat, squash,
+    EncodeError, MAX_FRAME_BYTES, MergeError, SegmentDecoder, SegmentEncoder, SegmentError, SegmentEvent,
+    SegmentFooter, SegmentHeader, SegmentIndex, SegmentKind, concat, squash,
 };
 
 /// Cuts a byte string into pieces of these sizes, which repeat.
@@ -108,7 +108,7 @@ proptest! {
             prop_assert!(!matches!(joined, Ok(Ok(_))), "joined: byte {}", at);
             // The index compares the tables with the footer, but does not see the header, which the footer repeats.
             let footer = whole.len() - SegmentFooter::LEN;
-            if at >= footer + 40 {
+            if at >= footer + 32 {
                 prop_assert!(SegmentIndex::parse(&forged).is_err(), "index: byte {}", at);
             }
         }
@@ -220,7 +220,7 @@ fn repair_checksums(bytes: &mut [u8], len: usize) {
     }
     let footer = len - SegmentFooter::LEN;
     let crc = crc32c::crc32c(&bytes[..footer]);
-    bytes[footer + 68..footer + 72].copy_from_slice(&crc.to_le_bytes());
+    bytes[footer + 60..footer + 64].copy_from_slice(&crc.to_le_bytes());
     seal(bytes, footer, len - 8);
 }
 
@@ -286,7 +286,8 @@ fn damage_shows_where_it_is_before_anything_is_read_from_it() {
 #[test]
 fn a_header_that_the_footer_does_not_repeat_is_refused() {
     let mut forged = small().0;
-    forged[16] = 9;
+    // The checksum before the first transaction.
+    forged[32] = 9;
     let length = forged.len();
     repair_checksums(&mut forged, length);
     let forged = Bytes::from(forged);
@@ -443,9 +444,6 @@ fn the_encoder_refuses_what_breaks_a_rule() {
         let refused = new(kind, first, transactions).finish().map(|_| ());
         assert!(matches!(refused, Err(EncodeError::Header(_))), "{refused:?}");
     }
-    let no_lineage = SegmentHeader { lineage: Lineage(0), ..header(log, 1, 1, 0) };
-    let refused = SegmentEncoder::new(no_lineage).commit(1, 0, Checksum(0));
-    assert_eq!(refused, Err(EncodeError::Header(InvalidHeader::LineageZero)));
 }
 
 /// A segment of one frame with these records, and tables and a footer that match them.
@@ -545,10 +543,6 @@ fn segments_that_do_not_continue_one_another_are_not_merged() {
     };
     let page_size = |bytes| PageSize::new(bytes).unwrap();
     let cases = [
-        (
-            second(|header| header.lineage = Lineage(4), 1000),
-            MergeError::Lineage { expected: Lineage(3), found: Lineage(4) },
-        ),
         (
             second(|header| (header.first, header.last) = (Txid(3), Txid(3)), 1000),
             MergeError::NotAdjacent { last: Txid(1), first: Txid(3) },

@@ -185,69 +185,19 @@ pub const MUTANTS: &[Mutant] = &[
         "An old copy from another host does not become the newest state",
     ),
     mutant(
-        "handovers-ignored",
-        "After the loss of a cluster, the next one does not ask the destinations which copies are out of date.",
+        "destinations-not-asked",
+        "A new or recovered cluster judges a file without asking the destinations what they have.",
         "An old copy from another host does not become the newest state",
     ),
     mutant(
-        "survivor-trusts-its-old-state",
-        "A cluster that was recovered from a node that was behind follows the copy that this node last knew.",
-        "An old copy from another host does not become the newest state",
-    ),
-    mutant(
-        "given-up-nodes-upload",
-        "Nodes that a recovery has given up upload to the recovered cluster's destinations if they cannot reach it.",
-        "Nodes that were given up leave the recovered cluster's history alone",
-    ),
-    mutant(
-        "later-lineages-ignored",
-        "After the loss of a cluster, the next one follows a copy whose lineage was continued with another copy.",
-        "An old copy from another host does not become the newest state",
-    ),
-    mutant(
-        "stale-duplicate-taken-for-a-move",
-        "The leader follows any file with the right number while the agent of the original is away.",
-        "An old copy from another host does not become the newest state",
-    ),
-    mutant(
-        "snapshot-taken-for-its-disk",
-        "The leader follows a snapshot of a disk on another host while the agent of the original is away.",
-        "An old copy from another host does not become the newest state",
+        "txids-not-skipped",
+        "A cluster does not go on after the txids that the history has used outside it.",
+        "The cluster recovers once all faults have ended: no destination accepts its uploads",
     ),
     mutant(
         "note-written-before-sync",
         "An agent notes a commit in its file before that is on disk, and the disk moves after a power cut.",
         "An old copy from another host does not become the newest state",
-    ),
-    mutant(
-        "idle-clone-followed-after-loss",
-        "After the loss of a cluster, the next one follows an old clone that was once started without a commit.",
-        "An old copy from another host does not become the newest state",
-    ),
-    mutant(
-        "stale-copy-followed-after-loss",
-        "After the loss of a cluster, the next one follows a snapshot that is older than what the destinations have.",
-        "An old copy from another host does not become the newest state",
-    ),
-    mutant(
-        "restored-file-trusted",
-        "After the loss of a cluster, the next one follows a restored file although the history has gone on since.",
-        "An old copy from another host does not become the newest state",
-    ),
-    mutant(
-        "duplicate-followed-after-loss",
-        "After the loss of a cluster, the next one takes a file that was left behind for its duplicate, which went on.",
-        "An old copy from another host does not become the newest state",
-    ),
-    mutant(
-        "empty-lineage-open-to-old-copies",
-        "After the loss of a cluster, the next one follows any copy between the first claim and the first transaction.",
-        "An old copy from another host does not become the newest state",
-    ),
-    mutant(
-        "host-known-by-its-file-alone",
-        "The leader takes a file that was replaced at the same path for a copy from another host.",
-        "The cluster recovers once all faults have ended: a host that was rolled back ships nothing any more",
     ),
     mutant(
         "agent-left-in-the-dark",
@@ -329,21 +279,10 @@ pub const MUTANTS: &[Mutant] = &[
         "A merged object lacks the pages of its first transaction.",
         "Never a wrong database; every destination can restore every database",
     ),
-    mutant("lineages-counted", "Each cluster starts every database with lineage 1.", "Lineages are globally unique"),
-    mutant(
-        "parent-not-named",
-        "A lineage does not record at a destination which lineage of another cluster it continues.",
-        "Every destination can restore every database: it gives an older history, if clocks were behind",
-    ),
-    mutant(
-        "origins-ignored",
-        "A restore takes the lineage that started last for the newest, whatever it continues.",
-        "Every destination can restore every database: it gives an older history, if clocks were behind",
-    ),
     mutant(
         "others-history-expires",
-        "Retention also deletes lineages of other clusters at a destination.",
-        "Clusters do not touch each other's lineages",
+        "A cluster goes on deleting at a destination after another one has started there.",
+        "Only the owner of a history deletes",
     ),
     mutant(
         "changes-forgotten",
@@ -361,26 +300,6 @@ pub const MUTANTS: &[Mutant] = &[
         "A removed database leaves nothing behind",
     ),
     mutant(
-        "fork-passed-over",
-        "A restore of the newest state takes the lineage that started last, although another one continued next to it.",
-        "A fork at a destination is always reported",
-    ),
-    mutant(
-        "late-destination-not-asked",
-        "A cluster that began with an old copy while a destination was away claims to continue the newest state there.",
-        "A fork at a destination is always reported",
-    ),
-    mutant(
-        "unchecked-copy-trusted",
-        "A restore takes a copy from another host to have every commit of a parent that reached the destination late.",
-        "A fork at a destination is always reported",
-    ),
-    mutant(
-        "forks-told-by-clocks",
-        "A restore notices that a lineage went on after the next had begun only by comparing their clocks.",
-        "A fork at a destination is always reported",
-    ),
-    mutant(
         "floor-past-the-last-snapshot",
         "Retention raises the floor of snapshots past the newest one.",
         "A destination can restore up to its watermark",
@@ -391,6 +310,21 @@ pub const MUTANTS: &[Mutant] = &[
         "A stale leader does no harm: only what lies below a decreed floor is deleted",
     ),
     mutant(
+        "diverged-state-continued",
+        "An uploader starts at a destination although its cluster has not gone on from the newest state there.",
+        "One cluster gets the receipts of a destination",
+    ),
+    mutant(
+        "record-numbers-skip",
+        "A take leaves a number out, so the generation before it finds no next record.",
+        "No acknowledged write is lost: the other one never read it",
+    ),
+    mutant(
+        "numbers-in-names-ignored",
+        "Once the records are lost, their numbers are used again, although objects have them in their names.",
+        "Every destination can restore every database",
+    ),
+    mutant(
         "takeover-ignored",
         "A machine gives receipts of destinations although another one has taken its database over there.",
         "No acknowledged write is lost: the other one never read it",
@@ -399,11 +333,6 @@ pub const MUTANTS: &[Mutant] = &[
         "own-record-unchecked",
         "An upload counts if the next record is absent, even if the machine's own is gone too.",
         "No acknowledged write is lost: the other one never read it",
-    ),
-    mutant(
-        "base-of-a-lineage-expires",
-        "An earlier lineage is deleted although a later one builds on it.",
-        "What a destination has promised can be restored from there",
     ),
     mutant("destinations-take-turns", "All destinations upload one after the other.", "Destinations are independent"),
     mutant(
@@ -422,6 +351,21 @@ pub const MUTANTS: &[Mutant] = &[
         "A destination can restore up to its watermark",
     ),
     mutant(
+        "timeline-ignored",
+        "Readers guess from the names of objects where each generation was continued.",
+        "Every node and every destination can restore every database",
+    ),
+    mutant(
+        "higher-txid-is-newest",
+        "Of destinations that have diverged, a restore takes the one with the highest txid.",
+        "Destinations that have diverged are reported",
+    ),
+    mutant(
+        "no-listing-after-the-take",
+        "A machine that takes over goes on with what it had listed before its take.",
+        "No acknowledged write is lost: the new machine never read it",
+    ),
+    mutant(
         "damaged-object-ends-restore",
         "A restore ends at a damaged object as if the history ended there.",
         "Never a wrong database: the restored txid is not the requested one",
@@ -430,16 +374,6 @@ pub const MUTANTS: &[Mutant] = &[
         "verification-trusts-names",
         "A verification counts objects as intact without comparing their content.",
         "Damaged objects are found and replaced: a destination loses the newest state",
-    ),
-    mutant(
-        "lost-origin-not-replaced",
-        "A verification does not notice that the origin of its lineage is lost.",
-        "The cluster recovers once all faults have ended: the lineage looks like a fork for ever",
-    ),
-    mutant(
-        "other-cluster-not-reported",
-        "A verification says nothing about another cluster that uploads the same database.",
-        "Two clusters at the same place notice each other",
     ),
     mutant(
         "healing-from-a-damaged-source",

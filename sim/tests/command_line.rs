@@ -18,7 +18,7 @@ fn report(output: &Output) -> Value {
 fn a_quiet_run_holds_and_compares_what_it_restores() {
     let mut without: Vec<String> = sim::fault_family::FaultFamily::all().iter().map(ToString::to_string).collect();
     without.sort();
-    let output = sim(&["replay", "8", "--seconds", "4", "--nodes", "3", "--without", &without.join(","), "--json"]);
+    let output = sim(&["replay", "11", "--seconds", "4", "--nodes", "3", "--without", &without.join(","), "--json"]);
     assert!(output.status.success(), "{output:?}");
     let report = report(&output);
     assert!(report["commits"].as_u64().unwrap() > 0, "{report}");

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::{Lineage, PageNumber, PageSize, Position, Txid};
+use seawall_proto::position::{PageNumber, PageSize, Position, Txid};
 use seawall_proto::segment::{SegmentEncoder, SegmentHeader, SegmentKind};
 
 /// One state of a database. The lock page is never in `pages`.
@@ -42,8 +42,8 @@ impl State {
 
 /// States by txid. State 0 is the empty database.
 pub struct History {
-    /// The lineage.
-    pub lineage: u64,
+    /// The number of the start in the names of its objects. At first it is 2, as after the first take.
+    pub start: u64,
     /// The states.
     pub states: Vec<State>,
 }
@@ -55,7 +55,7 @@ pub const EPOCH: i64 = 1_700_000_000_000;
 impl History {
     /// A history with only the empty database.
     pub fn new() -> Self {
-        Self { lineage: 1, states: vec![State { page_size: 512, ..State::default() }] }
+        Self { start: 2, states: vec![State { page_size: 512, ..State::default() }] }
     }
 
     /// A history of `transactions` small changes that grow and shrink the database, drawn with `seed`.
@@ -85,10 +85,10 @@ impl History {
         history
     }
 
-    /// A history of another lineage that continues the state at `txid`, which is its state 0.
+    /// The history up to `txid`, for a generation that continues it with the record `start`.
     #[must_use]
-    pub fn continued(&self, lineage: u64, txid: u64) -> Self {
-        Self { lineage, states: vec![self.states[txid as usize].clone()] }
+    pub fn continued(&self, start: u64, txid: u64) -> Self {
+        Self { start, states: self.states[..=txid as usize].to_vec() }
     }
 
     /// The newest txid.
@@ -128,25 +128,23 @@ impl History {
     /// The position of the state at `txid`.
     pub fn position(&self, txid: u64) -> Position {
         let checksum = self.states[txid as usize].checksum();
-        Position { lineage: Lineage(self.lineage), txid: Txid(txid), checksum }
+        Position { txid: Txid(txid), checksum }
     }
 
     /// The name of the object from `first` to `last`.
     pub fn name(&self, level: Level, first: u64, last: u64) -> ObjectName {
         ObjectName {
-            lineage: Lineage(self.lineage),
             level,
             first: Txid(first),
             last: Txid(last),
+            start: self.start,
             checksum_after: self.states[last as usize].checksum(),
-            base: None,
         }
     }
 
     fn header(&self, kind: SegmentKind, first: u64, last: u64) -> SegmentHeader {
         SegmentHeader {
             page_size: PageSize::new(self.states[last as usize].page_size).unwrap(),
-            lineage: Lineage(self.lineage),
             first: Txid(first),
             last: Txid(last),
             checksum_before: self.states[first as usize - 1].checksum(),

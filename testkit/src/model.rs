@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Lineage, PageNumber, PageSize, Position, Txid};
+use seawall_proto::position::{Incarnation, PageNumber, PageSize, Position, Txid};
 use seawall_proto::segment::{SegmentDecoder, SegmentEncoder, SegmentEvent, SegmentHeader, SegmentKind};
 use seawall_proto::v1;
 
@@ -27,8 +27,6 @@ pub fn change() -> impl Strategy<Value = Change> {
 /// The state of a database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Model {
-    /// The lineage.
-    pub lineage: Lineage,
     /// The page size.
     pub page_size: PageSize,
     /// The pages, starting with number 1.
@@ -38,9 +36,12 @@ pub struct Model {
 }
 
 impl Model {
+    /// The incarnation of every model.
+    pub const INCARNATION: Incarnation = Incarnation(1);
+
     /// The empty database.
     pub fn new() -> Self {
-        Self { lineage: Lineage(1), page_size: PageSize::new(1024).unwrap(), pages: Vec::new(), txid: Txid::NONE }
+        Self { page_size: PageSize::new(1024).unwrap(), pages: Vec::new(), txid: Txid::NONE }
     }
 
     /// The hash of each page.
@@ -55,7 +56,7 @@ impl Model {
 
     /// The position of this state.
     pub fn position(&self) -> Position {
-        Position { lineage: self.lineage, txid: self.txid, checksum: self.checksum() }
+        Position { txid: self.txid, checksum: self.checksum() }
     }
 
     /// The commit time of the newest transaction, in milliseconds since 1970.
@@ -66,7 +67,7 @@ impl Model {
     /// This state as a cluster reports it.
     pub fn head(&self) -> v1::Head {
         v1::Head {
-            lineage: self.lineage.0,
+            incarnation: Self::INCARNATION.0,
             txid: self.txid.0,
             checksum: self.checksum().0,
             page_size: if self.txid == Txid::NONE { 0 } else { self.page_size.bytes() },
@@ -101,7 +102,7 @@ impl Model {
     }
 
     fn header(&self, first: Txid, last: Txid, page_size: PageSize, kind: SegmentKind) -> SegmentHeader {
-        SegmentHeader { page_size, lineage: self.lineage, first, last, checksum_before: self.checksum(), kind }
+        SegmentHeader { page_size, first, last, checksum_before: self.checksum(), kind }
     }
 
     /// Commits transactions and encodes them as one segment. Only the first may change the page size.
@@ -145,7 +146,7 @@ impl Model {
                 SegmentEvent::Header(header) => {
                     assert!(header.is_snapshot());
                     assert_eq!(header.checksum_before, Checksum::EMPTY);
-                    (this.lineage, this.page_size) = (header.lineage, header.page_size);
+                    this.page_size = header.page_size;
                 }
                 SegmentEvent::Page { page, bytes, .. } => {
                     assert_eq!(page.0 as usize, this.pages.len() + 1);

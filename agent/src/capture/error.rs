@@ -190,6 +190,9 @@ pub enum CaptureError {
     /// The database has lost pages that a comparison had shipped. This capture is finished, and so is the transaction.
     #[error("the database shrank while it was being shipped")]
     Shrank,
+    /// A transaction that was to repeat a known state has another content. This capture is finished, and so is that.
+    #[error("the restored database changed while it was being shipped")]
+    Changed,
     /// The encoder refused what was captured. This capture is finished.
     #[error("cannot encode the captured transactions: {0}")]
     Encode(#[from] EncodeError),

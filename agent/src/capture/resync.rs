@@ -55,6 +55,8 @@ pub struct Resync {
     /// Pages that were newer than what was captured: the commit that changed them is found by the next look.
     awaited: BTreeSet<PageNumber>,
     is_shipping: bool,
+    /// There is a transaction even if nothing differs.
+    insists: bool,
     /// The highest page that the open transaction has shipped.
     highest: u32,
     /// Steps in a row in which the database file ended too early.
@@ -109,6 +111,7 @@ impl Resync {
             changed: BTreeSet::new(),
             awaited: BTreeSet::new(),
             is_shipping: false,
+            insists: false,
             highest: 0,
             cut_short: 0,
         }
@@ -135,6 +138,16 @@ impl Resync {
             capture.allow_restart()?;
         }
         Ok(progress)
+    }
+
+    /// Makes it end with a transaction even if nothing differs.
+    pub const fn insist(&mut self) {
+        self.insists = true;
+    }
+
+    /// Whether all pages are hashed, so that the capture's vector is that of the database.
+    pub const fn is_hashed(&self) -> bool {
+        !matches!(self.phase, Phase::Hash { .. })
     }
 
     /// Processes about `budget` bytes. Once caught up, the capture is live, in the state that the sink received (or in
@@ -236,7 +249,7 @@ impl Resync {
         if self.highest > count {
             return Err(CaptureError::Shrank);
         }
-        if self.is_shipping || self.base.page_count() != count {
+        if self.is_shipping || self.insists || self.base.page_count() != count {
             self.begin(capture, sink)?;
             capture.vector.commit(count).map_err(Discontinuity::from)?;
             sink.commit(count, capture.last_commit_time, capture.vector.sum())?;

@@ -196,6 +196,11 @@ impl Cluster {
         !self.roster.is_of(&self.claimed)
     }
 
+    /// The addresses of the nodes, separated by commas.
+    pub(super) fn addresses(&self) -> String {
+        self.roster.addresses().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+    }
+
     /// Whether another cluster may turn out to be the right one.
     pub(super) fn is_provisional(&self) -> bool {
         self.roster.is_provisional()
@@ -378,7 +383,8 @@ impl Cluster {
         head: &v1::Head,
     ) -> Result<Vec<u64>, Status> {
         let mut client = ingest(self.client.channel(address));
-        let request = v1::PageHashesRequest { database: database.to_string(), lineage: head.lineage, txid: head.txid };
+        let request =
+            v1::PageHashesRequest { database: database.to_string(), incarnation: head.incarnation, txid: head.txid };
         let late = |_: time::Elapsed| Status::deadline_exceeded("does not answer");
         let response = time::timeout(HASHES_TIMEOUT, client.page_hashes(request)).await.map_err(late)?;
         let mut chunks = response?.into_inner();

@@ -9,6 +9,7 @@ use seawall_proto::database_name::DatabaseName;
 use tokio::sync::Semaphore;
 
 use crate::AgentSizes;
+use crate::ClaimOptions;
 
 /// The configuration of a driver.
 pub(crate) struct DriverConfig {
@@ -17,11 +18,7 @@ pub(crate) struct DriverConfig {
     pub(crate) root: Option<Arc<Path>>,
     pub(crate) name: DatabaseName,
     pub(crate) take_over: bool,
-    pub(crate) new_lineage: bool,
-    /// See [`AgentConfig::trusts_restores`](crate::AgentConfig::trusts_restores).
-    pub(crate) trusts_restores: bool,
-    /// See [`AgentConfig::is_forced`](crate::AgentConfig::is_forced).
-    pub(crate) is_forced: bool,
+    pub(crate) claims: Arc<ClaimOptions>,
     pub(crate) agent_id: u64,
     pub(crate) label: String,
     pub(crate) sizes: AgentSizes,

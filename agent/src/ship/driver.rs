@@ -5,13 +5,14 @@ mod claiming;
 use std::sync::Arc;
 use std::time::Duration;
 
+use seawall_history::{Ancestry, GenerationId};
 use seawall_host::backoff::Backoff;
 use seawall_host::probe::sometimes;
 use seawall_host::time::Instant;
 use seawall_host::watch::ChangeSignal;
 use seawall_host::{random, task, time, watch};
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Epoch, Lineage, PageSize};
+use seawall_proto::position::{Epoch, Incarnation, PageSize, Position, Txid};
 use seawall_proto::state::PageVector;
 use seawall_proto::v1::Head;
 
@@ -22,7 +23,7 @@ use super::local_copy::LocalCopy;
 use super::resting_file::RestingFile;
 use super::session::{Claim, QUARANTINED, SCRUB_EVERY, Session};
 use super::shared::Shared;
-use super::source::{NO_HEAD, Source, StartFailed, position_of};
+use super::source::{NO_HEAD, Skip, Source, StartFailed};
 use super::waiting::Waiting;
 use crate::SyncError;
 use crate::capture::{Capture, CaptureError, OpenError, with_wal};
@@ -43,20 +44,21 @@ const OPENING_PAUSE: Duration = Duration::from_millis(20);
 /// A database that stays locked for this long is locked on purpose.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How far the last commit may be ahead of the cluster's time for a new generation to go on from its time.
+const CLOCK_TOLERANCE_MS: i64 = 60_000;
+
 /// One database's task.
 pub(crate) struct Driver {
     config: DriverConfig,
     /// Only for the first claim: if another agent takes over from this one, it keeps the database.
     take_over: bool,
-    /// Also only for the first claim: after that, the cluster follows this copy.
-    new_lineage: bool,
     cluster: Cluster,
     shared: Arc<Shared>,
     waiting: Waiting,
     /// The pause between two checks of a copy that is not followed: each check reads all of it.
     refusals: Backoff,
-    /// The file as it was when the cluster last said that it follows another one.
-    superseded: Option<LocalCopy>,
+    /// The file that the cluster last refused.
+    refused: Option<LocalCopy>,
     /// Set while nobody has the database open.
     suspended: Option<Box<Suspended>>,
 }
@@ -64,16 +66,18 @@ pub(crate) struct Driver {
 impl Driver {
     /// Not running yet.
     pub(crate) fn new(config: DriverConfig, cluster: Cluster, shared: Arc<Shared>) -> Self {
-        let DriverConfig { take_over, new_lineage, .. } = config;
+        let take_over = config.take_over;
+        if let Some(note) = config.claims.restored.get(&config.name) {
+            shared.note.restored(note.clone());
+        }
         Self {
             take_over,
-            new_lineage,
             config,
             cluster,
             shared,
             waiting: Waiting::default(),
             refusals: Backoff::new(REFUSED_PAUSE, MAX_REFUSED_PAUSE),
-            superseded: None,
+            refused: None,
             suspended: None,
         }
     }
@@ -197,11 +201,11 @@ impl Driver {
     /// Continues with the claim that the database had when it started to rest.
     async fn wake(&self, suspended: Suspended) -> Result<(Source, Claim), End> {
         sometimes("database opened again after its agent had let go of it");
-        let Suspended { capture, head, epoch, scrubbed } = suspended;
+        let Suspended { capture, incarnation, head, epoch, scrubbed } = suspended;
         let (clock, sizes) = (Arc::clone(self.cluster.clock()), self.config.sizes.clone());
         let waking = task::blocking(move || Source::wake(&capture, head, clock, &sizes)).await;
         let source = waking.map_err(|error| End::Unusable(error.to_string()))?.map_err(end_of)?;
-        Ok((source, Claim { epoch, head, granted: None, scrubbed }))
+        Ok((source, Claim { epoch, incarnation, head, is_fresh: false, scrubbed }))
     }
 
     fn watch(&self) -> ChangeSignal {
@@ -214,26 +218,30 @@ impl Driver {
         let (mut capture, mut file) = self.open().await?;
         let mut checksum = None;
         let granted = loop {
-            if let Some(granted) = self.claim(file, checksum).await? {
+            if let Some(granted) = self.claim(&file, checksum).await? {
                 break granted;
             }
-            // The cluster follows another copy: the content decides.
+            // Nothing else speaks for the file: the content decides.
             checksum = Some(self.checksum(capture).await?);
             (capture, file) = self.open().await?;
         };
         let mut head = granted.head.clone().unwrap_or_default();
         let (database, epoch) = (&self.config.name, granted.epoch);
-        tracing::info!(%database, epoch, lineage = %Lineage(head.lineage), txid = head.txid, "claimed");
-        if reason.is_some() {
+        let generation = granted.generation.clone().unwrap_or_default();
+        tracing::info!(%database, epoch, generation = %GenerationId(generation.id), txid = head.txid, "claimed");
+        let skip =
+            generation.skip.as_ref().map(|skip| Skip { past: Txid(skip.past), checksum: skip.checksum.map(Checksum) });
+        if reason.is_some() || skip.is_some() {
             // Continuing from the WAL would only end in the same way.
             head.wal = None;
         }
-        if head.lineage == 0 {
-            return Err(End::Unusable("the cluster granted the claim without a lineage".to_owned()));
+        // One start with a clock that was ahead must not date the commits of later generations.
+        let is_new = Txid(head.txid) == Ancestry::from(&generation.ancestry[..]).txid();
+        if is_new && head.commit_time_ms.saturating_sub(granted.cluster_time_ms) > CLOCK_TOLERANCE_MS {
+            head.commit_time_ms = granted.cluster_time_ms;
         }
-        let (path, label, shared) = (self.config.path.clone(), self.config.label.clone(), Arc::clone(&self.shared));
-        let (lineage, copy, key) = (head.lineage, granted.copy, granted.key);
-        let noted = task::blocking(move || shared.note.claimed(&path, &label, lineage, copy, key)).await;
+        let (path, shared, key) = (self.config.path.clone(), Arc::clone(&self.shared), granted.key);
+        let noted = task::blocking(move || shared.note.claimed(&path, &file, &generation, key)).await;
         noted.map_err(|error| End::Unusable(error.to_string()))?;
         let page_size = PageSize::new(head.page_size).ok().filter(|size| *size == capture.page_size());
         // Wrong copies are no base for a comparison: everything is shipped.
@@ -242,7 +250,10 @@ impl Driver {
             Some(_) => self.page_hashes(&head, granted.epoch).await?,
             None => None,
         };
-        let (source, compare_because) = self.start(capture, &head, base).await?;
+        let (mut source, compare_because) = self.start(capture, &head, base).await?;
+        if let Some(skip) = skip {
+            source.skip(skip);
+        }
         match compare_because {
             None => sometimes("agent gone on without a resync"),
             Some("wal-restarted") => sometimes("resync after the WAL restarted"),
@@ -268,7 +279,16 @@ impl Driver {
                 .increment(1);
         }
         let scrubbed = compare_because.map(|_| Instant::now());
-        Ok((source, Claim { epoch: Epoch(granted.epoch), head: position_of(&head), granted: Some(head), scrubbed }))
+        Ok((
+            source,
+            Claim {
+                epoch: Epoch(epoch),
+                incarnation: Incarnation(head.incarnation),
+                head: Position::from(&head),
+                is_fresh: true,
+                scrubbed,
+            },
+        ))
     }
 
     /// Starts to follow the database from `head`, whose pages are `base`.
@@ -303,11 +323,12 @@ impl Driver {
     /// Opens the database, unless an application uses it in a way that cannot be followed, and finds out which file it
     /// is.
     async fn open(&self) -> Result<(Capture, LocalCopy), End> {
-        let (path, root, label) = (self.config.path.clone(), self.config.root.clone(), self.config.label.clone());
+        let (path, root, shared) = (self.config.path.clone(), self.config.root.clone(), Arc::clone(&self.shared));
         let clock = Arc::clone(self.cluster.clock());
         let opening = task::blocking(move || {
             let mut capture = Capture::open_below(root, &path, clock)?;
-            Ok::<_, OpenError>((capture.check_wal(), capture, LocalCopy::at(&path, &label)))
+            let file = LocalCopy::at(&path, capture.page_size(), &shared.note);
+            Ok::<_, OpenError>((capture.check_wal(), capture, file))
         });
         let opened = opening.await.map_err(|error| End::Unusable(error.to_string()))?;
         let (mut checked, mut capture, file) = opened.map_err(|error| end_of(CaptureError::Unusable(error)))?;

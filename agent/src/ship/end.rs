@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use seawall_host::time::Instant;
-use seawall_proto::position::{Epoch, Position};
+use seawall_proto::position::{Epoch, Incarnation, Position};
 
 use crate::capture::{CaptureError, OpenError, SuspendedCapture};
 
@@ -18,7 +18,7 @@ pub(super) enum End {
     Reclaim { reason: &'static str, error: String },
     /// Another agent has claimed the database.
     Fenced(String),
-    /// The cluster follows another copy of it, or the file has changed while it was being claimed.
+    /// The file is refused, or has changed while it was being claimed.
     OtherCopy,
     /// It was claimed in the wrong cluster.
     OtherCluster,
@@ -30,6 +30,7 @@ pub(super) enum End {
 #[derive(Debug)]
 pub(super) struct Suspended {
     pub(super) capture: Arc<SuspendedCapture>,
+    pub(super) incarnation: Incarnation,
     pub(super) head: Position,
     pub(super) epoch: Epoch,
     /// When the database was last compared with what was captured; `None` if this agent has not done so yet.
@@ -42,6 +43,7 @@ pub(super) fn end_of(error: CaptureError) -> End {
         CaptureError::Discontinuity(discontinuity) => {
             End::Reclaim { reason: discontinuity.reason(), error: discontinuity.to_string() }
         }
+        CaptureError::Changed => End::Reclaim { reason: "changed", error: error.to_string() },
         CaptureError::Shrank => End::Reclaim { reason: "shrank", error: error.to_string() },
         CaptureError::Encode(error) => {
             End::Reclaim { reason: "encode", error: format!("cannot encode the captured transactions: {error}") }

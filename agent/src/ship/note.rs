@@ -1,65 +1,99 @@
-//! Reads and writes the note by which a database's file is recognised.
+//! Keeps the note in a database's file.
 
 use std::path::Path;
 
 use parking_lot::Mutex;
-use prost::Message;
-use seawall_host::local::{self, Stat};
+use seawall_history::{Ancestry, GenerationId, Inode, Note, State};
+use seawall_host::local;
 use seawall_host::probe::mutant;
 use seawall_proto::FILE_NOTE;
-use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{PageNumber, Position};
-use seawall_proto::v1::{DatabaseKey, FileNote, Head, State};
+use seawall_proto::position::Position;
+use seawall_proto::v1::{self, DatabaseKey};
 
+use super::local_copy::LocalCopy;
 use crate::capture::with_wal;
 
-/// Writes the note of one database. Methods that take a path block.
+/// Keeps the note of one database. Methods that take a path block.
 #[derive(Default)]
 pub(crate) struct NoteWriter {
     /// Held while the note in the file is read, changed and written.
     writing: Mutex<()>,
-    backlog: Mutex<Backlog>,
+    memory: Mutex<Memory>,
 }
 
 #[derive(Default)]
-struct Backlog {
+struct Memory {
     /// Grows with each claim and each stop. A sync may outlast its session, which must not write the note after that.
-    generation: u64,
-    state: Option<Head>,
+    round: u64,
+    /// What the note should say. The file may lag behind, or have no attributes at all.
+    note: Option<Note>,
+    /// What transactions of the current claim follow.
+    ancestry: Ancestry,
+    /// Whether the note has changed since [`NoteWriter::renew`].
+    is_due: bool,
 }
 
-/// A state that was sent to the cluster, but may not be in the note yet.
+/// A state that is acknowledged, but may not be in the file's note yet.
 pub(super) struct Unnoted {
-    generation: u64,
-    state: Head,
+    round: u64,
+    note: Note,
 }
 
 impl NoteWriter {
-    /// Records in the file at `path` that the cluster follows it from now on, in `lineage` and with the number `copy`,
-    /// through the agent with this `label`. If the cluster has no `key`, the file keeps its own.
-    pub(super) fn claimed(&self, path: &Path, label: &str, lineage: u64, copy: u64, key: Option<DatabaseKey>) {
+    /// This process has restored the file, and that is its `note`.
+    pub(super) fn restored(&self, note: Note) {
+        self.memory.lock().note = Some(note);
+    }
+
+    /// The note of the file at `path`, which has this `inode`, and whether it cannot be changed.
+    pub(super) fn read(&self, path: &Path, inode: Inode) -> (Note, bool) {
         let _alone = self.writing.lock();
-        let generation = self.backlog.lock().generation + 1;
-        *self.backlog.lock() = Backlog { generation, state: None };
-        let Ok(Some(stat)) = local::stat(path) else { return };
-        let here = whereabouts(&stat, machine(), boot(), label);
-        // The note of a duplicate speaks of the original.
-        let is_own = |note: &FileNote| (note.inode, note.created_ns) == (here.inode, here.created_ns);
-        let own = claimed_note(path, lineage).filter(is_own).unwrap_or(here);
-        let (place, mount, state) = (here.place, here.mount, Some(followed_in(lineage)));
-        let key = key.or_else(|| read_note(path).key);
-        write_note(path, &FileNote { copy, state, place, mount, key, stopped_at: 0, ..own });
+        let stored = local::attribute(path, FILE_NOTE);
+        let is_stale = stored.as_ref().is_some_and(|value| local::set_attribute(path, FILE_NOTE, value).is_err());
+        let stored = Note::from_attribute(stored);
+        let mut memory = self.memory.lock();
+        // A note in memory is of the file that was there when it was first read.
+        let known = memory.note.as_mut().and_then(|note| (*note.inode.get_or_insert(inode) == inode).then_some(&*note));
+        (known.cloned().unwrap_or_else(|| stored.about(inode)), is_stale)
     }
 
-    /// The file has had `state`, and that is sent to the cluster.
-    pub(super) fn sent(&self, state: Head) {
-        self.backlog.lock().state = Some(state);
+    /// Records that `file`, at `path`, is shipped in `generation` from now on. If the cluster has no `key`, the file
+    /// keeps its own.
+    pub(super) fn claimed(&self, path: &Path, file: &LocalCopy, generation: &v1::Generation, key: Option<DatabaseKey>) {
+        let _alone = self.writing.lock();
+        let claimed = |note: Note| Note {
+            claimed_in: Some(GenerationId(generation.id)),
+            inode: Some(file.inode()),
+            key: key.or(note.key),
+            ..note
+        };
+        let ancestry = generation.skip.as_ref().map_or(&generation.ancestry, |skip| &skip.ancestry);
+        let mut memory = self.memory.lock();
+        let (round, note) = (memory.round + 1, Some(claimed(file.note().clone())));
+        *memory = Memory { round, note, ancestry: Ancestry::from(&ancestry[..]), is_due: false };
+        drop(memory);
+
+        let before = read_note(path);
+        let stored = claimed(before.clone().about(file.inode()));
+        // After a power cut, only its generation may show that this is the writer's own file.
+        if stored != before && write_note(path, &stored) && stored.claimed_in != before.claimed_in {
+            let _ = local::sync_attributes(path);
+        }
     }
 
-    /// The last state that was sent, until [`NoteWriter::renew`] has dealt with it.
+    /// The file has had `state`, and the cluster has acknowledged that.
+    pub(super) fn acknowledged(&self, state: Position) {
+        let memory = &mut *self.memory.lock();
+        let Some(note @ Note { claimed_in: Some(_), .. }) = &mut memory.note else { return };
+        let ancestry = memory.ancestry.until(note.claimed_in.unwrap_or_default(), state.txid);
+        note.state = ancestry.generation().map(|_| State { ancestry, checksum: Some(state.checksum) });
+        (note.is_restored, note.chosen_over, memory.is_due) = (false, None, true);
+    }
+
+    /// The last state that was acknowledged, until [`NoteWriter::renew`] has dealt with it.
     pub(super) fn unnoted(&self) -> Option<Unnoted> {
-        let backlog = self.backlog.lock();
-        Some(Unnoted { generation: backlog.generation, state: backlog.state.clone()? })
+        let memory = self.memory.lock();
+        Some(Unnoted { round: memory.round, note: memory.note.as_ref().filter(|_| memory.is_due)?.clone() })
     }
 
     /// Records a state in the file at `path`, once it is on disk: otherwise a power cut may leave the note without the
@@ -67,21 +101,27 @@ impl NoteWriter {
     pub(super) fn renew(&self, path: &Path, unnoted: &Unnoted, change_attributes: impl FnOnce(&dyn Fn())) {
         // If the sync fails, the note stays behind, which only means that the file can prove less elsewhere.
         if unnoted.is_lacking(path) && sync_commits(path) {
-            change_attributes(&|| self.write_shipped(path, unnoted));
+            change_attributes(&|| {
+                let _alone = self.writing.lock();
+                if self.memory.lock().round == unnoted.round && unnoted.is_lacking(path) {
+                    write_note(path, &unnoted.note);
+                }
+            });
         }
-        let mut backlog = self.backlog.lock();
-        if backlog.generation == unnoted.generation {
-            backlog.state.take_if(|state| *state == unnoted.state);
-        }
+        let mut memory = self.memory.lock();
+        memory.is_due &= memory.round != unnoted.round || memory.note.as_ref() != Some(&unnoted.note);
     }
 
-    /// Records in the file at `path` that it was shipped up to `head` when the agent stopped, so that a copy made from
-    /// now on can take its place.
-    pub(crate) fn stopped(&self, path: &Path, head: Position) {
+    /// Records in the file at `path` that everything was shipped when the agent stopped, so that a copy made from now
+    /// on can take its place.
+    pub(crate) fn stopped(&self, path: &Path) {
         let _alone = self.writing.lock();
-        self.backlog.lock().generation += 1;
-        if let Some(note) = claimed_note(path, head.lineage.0) {
-            write_note(path, &FileNote { stopped_at: head.txid.0, ..note });
+        let mut memory = self.memory.lock();
+        memory.round += 1;
+        let stored = read_note(path);
+        if let Some(note) = memory.note.as_mut().filter(|note| note.is_claimed_like(&stored)) {
+            note.inode = None;
+            write_note(path, &Note { inode: None, ..stored });
         }
     }
 
@@ -89,15 +129,6 @@ impl NoteWriter {
     pub(crate) fn catch_up(&self, path: &Path) {
         if let Some(unnoted) = self.unnoted() {
             self.renew(path, &unnoted, |change| change());
-        }
-    }
-
-    fn write_shipped(&self, path: &Path, Unnoted { generation, state }: &Unnoted) {
-        let _alone = self.writing.lock();
-        let is_current = self.backlog.lock().generation == *generation;
-        if let Some(note) = claimed_note(path, state.lineage).filter(|_| is_current) {
-            let Head { txid: shipped_txid, checksum: shipped_checksum, commit_time_ms: shipped_time_ms, .. } = *state;
-            write_note(path, &FileNote { shipped_txid, shipped_checksum, shipped_time_ms, ..note });
         }
     }
 }
@@ -110,54 +141,18 @@ impl Unnoted {
     }
 
     fn is_lacking(&self, path: &Path) -> bool {
-        let Head { lineage, txid, checksum, .. } = self.state;
-        claimed_note(path, lineage).is_some_and(|note| (note.shipped_txid, note.shipped_checksum) != (txid, checksum))
+        let stored = read_note(path);
+        self.note.is_claimed_like(&stored) && stored != self.note
     }
 }
 
-/// A note that only says which file it is, and where. `label` is that of its agent: host name and path.
-pub(super) fn whereabouts(stat: &Stat, machine: u64, boot: u64, label: &str) -> FileNote {
-    let place = hash(&[&machine.to_le_bytes(), label.as_bytes()].concat());
-    let path = label.split_once(':').map_or(label, |(_, path)| path);
-    let mount = match boot {
-        0 => 0,
-        boot => hash(&[&boot.to_le_bytes(), &stat.identity.device.to_le_bytes(), path.as_bytes()].concat()),
-    };
-    FileNote { place, mount, inode: stat.identity.inode, created_ns: stat.created_ns, ..FileNote::default() }
+fn read_note(path: &Path) -> Note {
+    Note::from_attribute(local::attribute(path, FILE_NOTE))
 }
 
-/// Distinguishes this machine from others with the same name; 0 if it has no id. The id itself must stay on the machine
-/// (machine-id(5)).
-pub(super) fn machine() -> u64 {
-    local::machine_id().map_or(0, |id| hash(&id))
-}
-
-/// The same in all containers on this machine, until it restarts; 0 if the kernel has no boot id.
-pub(super) fn boot() -> u64 {
-    local::boot_id().map_or(0, |id| hash(&id))
-}
-
-fn hash(bytes: &[u8]) -> u64 {
-    Checksum::of_page(PageNumber(1), bytes).0
-}
-
-pub(super) fn read_note(path: &Path) -> FileNote {
-    FileNote::from_attribute(local::attribute(path, FILE_NOTE))
-}
-
-/// On file systems without attributes, the location of a file has to identify it.
-fn write_note(path: &Path, note: &FileNote) {
-    let _ = local::set_attribute(path, FILE_NOTE, &note.encode_to_vec());
-}
-
-/// What a note says while a cluster follows its file in `lineage`.
-fn followed_in(lineage: u64) -> State {
-    State { lineage, ..State::default() }
-}
-
-/// The note of the file at `path`, if that was claimed in `lineage`.
-fn claimed_note(path: &Path, lineage: u64) -> Option<FileNote> {
-    Some(read_note(path)).filter(|note| note.state == Some(followed_in(lineage)))
+/// False on a file system without attributes. The file's writer and content have to speak for it then.
+fn write_note(path: &Path, note: &Note) -> bool {
+    local::set_attribute(path, FILE_NOTE, &note.to_attribute()).is_ok()
 }
 
 /// Puts the commits of the database at `path` on disk, and says whether that worked. With `synchronous=NORMAL`, SQLite

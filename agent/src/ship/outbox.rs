@@ -134,7 +134,7 @@ impl Outbox {
                     checksum_before: header.checksum_before.0,
                     page_size: header.page_size.bytes(),
                     part,
-                    resync: header.kind == SegmentKind::Resync,
+                    resync: header.kind != SegmentKind::Log,
                     payload,
                     ..SegmentPart::default()
                 }
@@ -189,7 +189,7 @@ impl Outbox {
 
 #[cfg(test)]
 mod tests {
-    use seawall_proto::position::{Lineage, PageSize};
+    use seawall_proto::position::PageSize;
     use seawall_proto::segment::{SegmentHeader, SegmentSummary};
 
     use super::super::source::PieceEnd;
@@ -198,7 +198,6 @@ mod tests {
     fn piece(first: u64, last: u64, sizes: &[usize], ends: bool) -> Piece {
         let header = SegmentHeader {
             page_size: PageSize::new(4096).unwrap(),
-            lineage: Lineage(1),
             first: Txid(first),
             last: Txid(last),
             checksum_before: Checksum(first - 1),

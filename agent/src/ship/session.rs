@@ -21,9 +21,8 @@ use seawall_host::probe::{mutant, sometimes};
 use seawall_host::task::OwnedTask;
 use seawall_host::time::{self, Instant};
 use seawall_host::watch::ChangeSignal;
-use seawall_proto::position::{Epoch, PageNumber, Position, Txid};
-use seawall_proto::segment::SegmentSummary;
-use seawall_proto::v1::{AppendResponse, Head};
+use seawall_proto::position::{Epoch, Incarnation, PageNumber, Position, Txid};
+use seawall_proto::v1::AppendResponse;
 
 use super::cluster::{Cluster, Link};
 use super::config::DriverConfig;
@@ -52,9 +51,10 @@ pub(super) const QUARANTINED: &str = "quarantined";
 /// What a session starts with.
 pub(super) struct Claim {
     pub(super) epoch: Epoch,
+    pub(super) incarnation: Incarnation,
     pub(super) head: Position,
-    /// The cluster's head, if the claim was granted a moment ago: there is no need to ask whether it still has that.
-    pub(super) granted: Option<Head>,
+    /// The claim was granted a moment ago: there is no need to ask whether the cluster still has that head.
+    pub(super) is_fresh: bool,
     /// When the database was last compared with what was captured; `None` if this agent has not done so yet.
     pub(super) scrubbed: Option<Instant>,
 }
@@ -70,6 +70,7 @@ pub(super) struct Session<'a> {
     /// Keeps the WAL while it is ahead of what can be shipped.
     keeper: Option<OwnedTask>,
     epoch: Epoch,
+    incarnation: Incarnation,
     head: Position,
     /// The cluster has this head, as far as is known.
     knows_head: bool,
@@ -96,7 +97,7 @@ pub(super) struct Session<'a> {
     /// When something was last committed during this claim, apart from what it started with.
     used: Option<Instant>,
     /// The head that was granted, until it is known whether the file has that state.
-    unconfirmed: Option<Head>,
+    unconfirmed: Option<Position>,
     note: NoteKeeper,
 }
 
@@ -115,7 +116,7 @@ impl<'a> Session<'a> {
         waiting: &'a mut Waiting,
         changes: &'a Arc<ChangeSignal>,
         source: Source,
-        Claim { epoch, head, granted, scrubbed }: Claim,
+        Claim { epoch, incarnation, head, is_fresh, scrubbed }: Claim,
     ) -> Self {
         waiting.forget_targets();
         let (now, resyncing, source) = (Instant::now(), source.resyncing(), Arc::new(Mutex::new(source)));
@@ -130,8 +131,9 @@ impl<'a> Session<'a> {
             source,
             keeper: None,
             epoch,
+            incarnation,
             head,
-            knows_head: granted.is_some(),
+            knows_head: is_fresh,
             outbox: Outbox::new(head.txid, head.checksum, &config.sizes),
             link: None,
             sent: VecDeque::new(),
@@ -145,7 +147,7 @@ impl<'a> Session<'a> {
             scrub_next: None,
             warned: false,
             used: None,
-            unconfirmed: granted,
+            unconfirmed: is_fresh.then_some(head),
         }
     }
 
@@ -212,9 +214,8 @@ impl<'a> Session<'a> {
         self.shared.watch_replaced(step.replaced);
         for piece in step.pieces {
             let ends = piece.end.is_some();
-            if let Some(end) = &piece.end {
+            if ends {
                 self.unconfirmed = None;
-                self.note.sent(head_after(&end.summary));
             }
             for part in self.outbox.add(piece) {
                 self.count_bytes(part.payload.len());
@@ -238,7 +239,7 @@ impl<'a> Session<'a> {
         }
         if step.caught_up {
             if let Some(head) = self.unconfirmed.take_if(|_| !step.is_resyncing) {
-                self.note.sent(head);
+                self.note.acknowledged(head);
             }
             self.keeper = None;
             self.waiting.captured(step.last);
@@ -290,8 +291,8 @@ impl<'a> Session<'a> {
             self.pace.within(NOTE_EVERY, Instant::now());
             return Ok(());
         }
-        let Self { head, epoch, scrubbed, .. } = *self;
-        Err(End::Suspended(Box::new(Suspended { capture: Arc::new(capture), head, epoch, scrubbed })))
+        let Self { incarnation, head, epoch, scrubbed, .. } = *self;
+        Err(End::Suspended(Box::new(Suspended { capture: Arc::new(capture), incarnation, head, epoch, scrubbed })))
     }
 
     /// Waits for the first event; if `watching`, that includes changes of the files and requests.
@@ -338,7 +339,10 @@ impl<'a> Session<'a> {
     /// Updates what is acknowledged.
     fn report(&mut self) {
         let (txid, checksum) = self.outbox.acknowledged();
-        self.head = Position { txid, checksum, ..self.head };
+        if txid != self.head.txid {
+            self.head = Position { txid, checksum };
+            self.note.acknowledged(self.head);
+        }
         let pending = self.outbox.bytes() as u64;
         let (head, mut lag) = (self.head, 0);
         self.shared.update(|status| {
@@ -354,7 +358,13 @@ impl<'a> Session<'a> {
 
     fn answer_waiting(&mut self) {
         let cluster = self.cluster.claimed().clone();
-        let receipt = Receipt { cluster, position: self.head, epoch: self.epoch, destinations: BTreeMap::new() };
+        let receipt = Receipt {
+            cluster,
+            incarnation: self.incarnation,
+            position: self.head,
+            epoch: self.epoch,
+            destinations: BTreeMap::new(),
+        };
         self.waiting.answer(&receipt, |at| self.shared.confirm(Confirmation { at, cluster: receipt.cluster.clone() }));
     }
 
@@ -368,10 +378,4 @@ impl<'a> Session<'a> {
         let name = self.config.name.to_string();
         metrics::counter!("seawall_agent_resyncs_total", "database" => name, "reason" => reason).increment(1);
     }
-}
-
-/// The state after a segment.
-fn head_after(summary: &SegmentSummary) -> Head {
-    let (lineage, txid, checksum) = (summary.header.lineage.0, summary.header.last.0, summary.checksum_after.0);
-    Head { lineage, txid, checksum, commit_time_ms: summary.last_commit_time_ms, ..Head::default() }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use seawall_host::probe::mutant;
 use seawall_host::time::{Instant, UnixMillis};
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Lineage, PageNumber, PageSize, Position, Txid};
+use seawall_proto::position::{PageNumber, PageSize, Position, Txid};
 use seawall_proto::segment::{EncodeError, SegmentEncoder, SegmentHeader, SegmentKind, SegmentSummary};
 use seawall_proto::state::PageVector;
 use seawall_proto::v1::{Head, WalPosition};
@@ -35,13 +35,30 @@ pub(super) struct PieceEnd {
     pub(super) wal: Option<WalPosition>,
 }
 
+/// Txids that the history has used outside the cluster.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Skip {
+    /// The last of them.
+    pub(super) past: Txid,
+    /// The checksum there, as long as the file may be unchanged. Its first segment then ends at `past`, not after it.
+    /// So a new container that only reads adds nothing to the history.
+    pub(super) checksum: Option<Checksum>,
+}
+
+impl Skip {
+    fn last(self) -> Txid {
+        if self.checksum.is_some() { self.past } else { self.past.next() }
+    }
+}
+
 /// Encodes what is captured, numbering the transactions.
 struct Writer {
-    lineage: Lineage,
     page_size: PageSize,
     kind: SegmentKind,
     last: Txid,
     checksum: Checksum,
+    /// Set until the first transaction after a claim that has named txids to skip.
+    skip: Option<Skip>,
     open: Option<(SegmentHeader, SegmentEncoder)>,
     pieces: Vec<Piece>,
     transactions: u64,
@@ -50,21 +67,17 @@ struct Writer {
 impl Writer {
     /// Continues after `head`.
     fn new(kind: SegmentKind, head: Position, page_size: PageSize) -> Self {
-        let Position { lineage, txid: last, checksum } = head;
-        Self { lineage, page_size, kind, last, checksum, open: None, pieces: Vec::new(), transactions: 0 }
+        let Position { txid: last, checksum } = head;
+        Self { page_size, kind, last, checksum, skip: None, open: None, pieces: Vec::new(), transactions: 0 }
     }
 }
 
 impl Sink for Writer {
     fn begin(&mut self, transactions: u32) -> Result<(), EncodeError> {
-        let header = SegmentHeader {
-            page_size: self.page_size,
-            lineage: self.lineage,
-            first: self.last.next(),
-            last: Txid(self.last.0 + u64::from(transactions)),
-            checksum_before: self.checksum,
-            kind: self.kind,
-        };
+        let first = self.last.next();
+        let last = self.skip.map_or(Txid(self.last.0 + u64::from(transactions)), Skip::last);
+        let kind = if self.skip.is_some() && first < last { SegmentKind::Squashed } else { self.kind };
+        let header = SegmentHeader { page_size: self.page_size, first, last, checksum_before: self.checksum, kind };
         self.open = Some((header, SegmentEncoder::new(header)));
         Ok(())
     }
@@ -74,7 +87,7 @@ impl Sink for Writer {
     }
 
     fn commit(&mut self, page_count: u32, time: UnixMillis, checksum_after: Checksum) -> Result<(), EncodeError> {
-        self.last = self.last.next();
+        self.last = self.skip.map_or(self.last.next(), Skip::last);
         self.checksum = checksum_after;
         self.transactions += 1;
         self.open.as_mut().map_or(Ok(()), |(_, encoder)| encoder.commit(page_count, time.0, checksum_after))
@@ -155,7 +168,7 @@ pub(super) struct Source {
 
 /// The head of a database of which nothing was shipped.
 pub(super) const NO_HEAD: Head =
-    Head { lineage: 1, txid: 0, checksum: 0, page_size: 0, page_count: 0, commit_time_ms: 0, wal: None };
+    Head { incarnation: 0, txid: 0, checksum: 0, page_size: 0, page_count: 0, commit_time_ms: 0, wal: None };
 
 /// Comparing a database takes at least this many steps: its pages are hashed, then those that differ are shipped, then
 /// those that have changed meanwhile.
@@ -211,8 +224,14 @@ impl Source {
         let base = base.map_or(Base::Nothing, Base::State);
         let resync = compare_because.map(|_| Resync::new(base, &capture));
         let kind = if compare_because.is_none() { SegmentKind::Log } else { SegmentKind::Resync };
-        let writer = Writer::new(kind, position_of(head), capture.page_size());
+        let writer = Writer::new(kind, Position::from(head), capture.page_size());
         Ok((Self::new(capture, resync, writer, step_bytes), compare_because))
+    }
+
+    /// Lets the comparison end with a transaction that skips txids, even if nothing differs.
+    pub(super) fn skip(&mut self, skip: Skip) {
+        self.resync.iter_mut().for_each(Resync::insist);
+        self.writer.skip = Some(skip);
     }
 
     /// The files that were replaced under an application since the last call.
@@ -335,7 +354,16 @@ impl Source {
             // Those for a small database take less time together than it takes to begin each of them.
             let steps = if bytes <= budget { RESYNC_STEPS } else { 1 };
             for _ in 0..steps {
+                if let Some(skip) =
+                    self.writer.skip.as_mut().filter(|_| self.writer.open.is_none() && resync.is_hashed())
+                {
+                    skip.checksum = skip.checksum.filter(|checksum| *checksum == self.capture.vector().sum());
+                }
                 if resync.step(&mut self.capture, &mut self.writer, budget)? == Progress::CaughtUp {
+                    let unchanged = self.writer.skip.take().and_then(|skip| skip.checksum);
+                    if unchanged.is_some_and(|checksum| checksum != self.writer.checksum) {
+                        return Err(CaptureError::Changed);
+                    }
                     self.resync = None;
                     self.writer.kind = SegmentKind::Log;
                     break;
@@ -469,9 +497,4 @@ impl Source {
         let pages = u32::try_from(self.step_bytes).unwrap_or(u32::MAX) / self.capture.page_size().bytes();
         self.capture.scrub(first, pages.max(1))
     }
-}
-
-/// The state that a head names.
-pub(super) fn position_of(head: &Head) -> Position {
-    Position { lineage: Lineage(head.lineage), txid: Txid(head.txid), checksum: Checksum(head.checksum) }
 }

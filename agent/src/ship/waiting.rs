@@ -85,13 +85,19 @@ mod tests {
     use std::collections::BTreeMap;
 
     use bytes::Bytes;
-    use seawall_proto::position::{Epoch, Position};
+    use seawall_proto::position::{Epoch, Incarnation, Position};
 
     use super::*;
 
     fn receipt(txid: u64) -> Receipt {
         let position = Position { txid: Txid(txid), ..Position::default() };
-        Receipt { cluster: Bytes::new(), position, epoch: Epoch(1), destinations: BTreeMap::new() }
+        Receipt {
+            cluster: Bytes::new(),
+            incarnation: Incarnation(1),
+            position,
+            epoch: Epoch(1),
+            destinations: BTreeMap::new(),
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, unreachable_pub)]
 
 mod capture;
+mod generations;
 mod interference;
 mod lives;
 mod resuming;

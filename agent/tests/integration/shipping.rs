@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rusqlite::Connection;
-use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig, DatabaseState, Placement, StartError};
+use seawall_agent::{
+    Agent, AgentConfig, AgentSizes, ClaimOptions, DatabaseConfig, DatabaseState, Placement, StartError,
+};
 use seawall_host::net::{Address, Channel, ChannelOptions};
 use seawall_host::{task, time};
 use seawall_proto::database_name::DatabaseName;
@@ -17,27 +19,26 @@ use seawall_proto::v1::append_response::Reason;
 use crate::support::fake::{Fake, Fault};
 use crate::support::{database, has_python, insert, pages, python, run_python, world};
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
-fn name() -> DatabaseName {
+pub fn name() -> DatabaseName {
     "app".parse().unwrap()
 }
 
-fn config(fake: &Fake, path: &Path, take_over: bool) -> AgentConfig {
+pub fn config(fake: &Fake, path: &Path, take_over: bool) -> AgentConfig {
     AgentConfig {
         cluster: fake.addresses.clone(),
         socket: None,
-        databases: vec![DatabaseConfig { path: path.to_owned(), name: name(), take_over, new_lineage: false }],
+        databases: vec![DatabaseConfig { path: path.to_owned(), name: name(), take_over }],
         searches: Vec::new(),
         sizes: AgentSizes::default(),
         credentials: None,
         placement: Placement::Apart,
-        trusts_restores: false,
-        is_forced: false,
+        claims: ClaimOptions::default(),
     }
 }
 
-async fn start(fake: &Fake, path: &Path) -> Agent {
+pub async fn start(fake: &Fake, path: &Path) -> Agent {
     Agent::start(config(fake, path, false)).await.unwrap()
 }
 
@@ -63,7 +64,7 @@ impl Shipping {
     }
 }
 
-async fn sync(agent: &Agent) -> u64 {
+pub async fn sync(agent: &Agent) -> u64 {
     let database = agent.databases().get(&name()).unwrap();
     match time::timeout(TIMEOUT, database.sync()).await {
         Ok(receipt) => receipt.unwrap().position.txid.0,
@@ -71,7 +72,7 @@ async fn sync(agent: &Agent) -> u64 {
     }
 }
 
-async fn until(what: &str, mut done: impl FnMut() -> bool) {
+pub async fn until(what: &str, mut done: impl FnMut() -> bool) {
     let start = time::Instant::now();
     while !done() {
         assert!(start.elapsed() < TIMEOUT, "timed out waiting for {what}");
@@ -80,7 +81,7 @@ async fn until(what: &str, mut done: impl FnMut() -> bool) {
 }
 
 /// Checks that the cluster has the source's pages, byte for byte, while nothing writes.
-fn assert_equal(fake: &Fake, path: &Path) {
+pub fn assert_equal(fake: &Fake, path: &Path) {
     let source = pages(&Connection::open(path).unwrap());
     fake.with(|state| assert!(state.pages == source, "{} pages differ from {}", state.pages.len(), source.len()));
 }
@@ -91,7 +92,7 @@ fn copy(from: &Path, to: &Path) {
     run_python(program, &[from.to_str().unwrap(), to.to_str().unwrap()]);
 }
 
-async fn write(path: &Path, rows: std::ops::Range<u32>) {
+pub async fn write(path: &Path, rows: std::ops::Range<u32>) {
     let path = path.to_owned();
     task::blocking(move || {
         let app = Connection::open(path).unwrap();
@@ -494,7 +495,7 @@ async fn answers_syncs_on_its_socket() {
         timeout_ms: 20_000,
     };
     let response = client.sync(request("app", "all")).await.unwrap().into_inner();
-    assert_eq!((response.lineage, response.epoch, response.txid, response.quorum), (1, 1, 1, 1));
+    assert_eq!((response.epoch, response.txid, response.quorum), (1, 1, 1));
     assert_eq!(response.checksum, fake.with(|state| state.head.checksum));
     assert_eq!(response.destinations.get("backup"), Some(&1));
     let refused = client.sync(request("other", "quorum")).await.unwrap_err();
@@ -517,12 +518,7 @@ async fn invalid_configurations_are_refused() {
     let mut alias = one.clone();
     let link = directory.path().join("alias.db");
     std::os::unix::fs::symlink(&path, &link).unwrap();
-    alias.databases.push(DatabaseConfig {
-        path: link,
-        name: "other".parse().unwrap(),
-        take_over: false,
-        new_lineage: false,
-    });
+    alias.databases.push(DatabaseConfig { path: link, name: "other".parse().unwrap(), take_over: false });
     assert!(matches!(Agent::start(alias).await, Err(StartError::SameFile(_, _))));
 }
 

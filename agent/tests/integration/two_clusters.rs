@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig, Placement, SyncError};
+use seawall_agent::{Agent, AgentConfig, AgentSizes, ClaimOptions, DatabaseConfig, Placement, SyncError};
 use seawall_host::World;
 use seawall_host::disk::Disk;
 use seawall_host::net::Network;
@@ -111,13 +111,12 @@ async fn in_haste() {
     let agent = Agent::start(AgentConfig {
         cluster: listed,
         socket: None,
-        databases: vec![DatabaseConfig { path, name, take_over: false, new_lineage: false }],
+        databases: vec![DatabaseConfig { path, name, take_over: false }],
         searches: Vec::new(),
         sizes: AgentSizes::default(),
         credentials: None,
         placement: Placement::Apart,
-        trusts_restores: false,
-        is_forced: false,
+        claims: ClaimOptions::default(),
     });
     let agent = agent.await.unwrap();
     let database = agent.databases().all().remove(0);

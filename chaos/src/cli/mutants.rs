@@ -29,7 +29,7 @@ struct Mutant {
     violates: &'static [Property],
 }
 
-const MUTANTS: [Mutant; 19] = [
+const MUTANTS: [Mutant; 16] = [
     Mutant {
         name: "ack-before-fsync",
         scenario: "the-power-fails-between-commits",
@@ -47,25 +47,14 @@ const MUTANTS: [Mutant; 19] = [
         scenario: "an-applications-machine-is-exchanged",
         violates: &[Property::OneHistory],
     },
-    Mutant { name: "snapshot-taken-for-its-disk", scenario: "a-disk-is-cloned", violates: &[Property::OneHistory] },
     Mutant {
-        name: "handovers-ignored",
+        name: "destinations-not-asked",
         scenario: "an-old-machine-is-first-after-a-loss",
         violates: &[Property::OneHistory],
     },
     Mutant {
-        name: "duplicate-followed-after-loss",
-        scenario: "an-application-moves-between-two-losses",
-        violates: &[Property::OneHistory],
-    },
-    Mutant {
-        name: "lineages-counted",
+        name: "txids-not-skipped",
         scenario: "a-cluster-is-lost-and-begun-anew",
-        violates: &[Property::NothingLost, Property::NeverWrong],
-    },
-    Mutant {
-        name: "origins-ignored",
-        scenario: "a-cluster-is-begun-anew-with-clocks-behind",
         violates: &[Property::NothingLost, Property::NeverWrong],
     },
     Mutant { name: "takeover-ignored", scenario: "deploys-overlap", violates: &[Property::NothingLost] },

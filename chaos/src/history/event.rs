@@ -19,8 +19,6 @@ pub struct Recorded {
 /// A position, as the tools print it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
-    /// The lineage.
-    pub lineage: u64,
     /// The txid.
     pub txid: u64,
     /// The checksum, 16 hex digits.
@@ -44,9 +42,6 @@ pub struct Promise {
 pub struct Wanted {
     /// The state with this txid.
     pub txid: Option<u64>,
-    /// The lineage, by default the newest.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lineage: Option<u64>,
     /// The last state that was committed by this time, in milliseconds since the run began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub as_of_ms: Option<u64>,
@@ -235,7 +230,8 @@ pub enum Event {
         /// The refusal; `None` if the action succeeded.
         refusal: Option<String>,
     },
-    /// A machine returned after its database had moved, or started with a snapshot, and its agent tried to ship that.
+    /// A machine returned after its database had moved, or started with a snapshot or a copy, and its agent tried to
+    /// ship that.
     OldCopyOffered {
         /// The agent.
         agent: String,
@@ -248,18 +244,6 @@ pub enum Event {
     /// far, only what a destination has must still be kept. Recorded when nothing has been acknowledged for a while,
     /// and before anything is acknowledged again.
     MajorityLost,
-    /// Two clusters have shipped their own histories of a database to the same destinations, and a destination was
-    /// asked for both.
-    BothHistoriesAsked {
-        /// The database.
-        database: String,
-        /// The destination.
-        source: String,
-        /// The error of a restore that did not name a lineage; `None` if it returned a file.
-        refusal: Option<String>,
-        /// What is wrong with the other cluster's history; `None` if it is intact.
-        problem: Option<String>,
-    },
     /// `seawall sync` is started.
     SyncBegan {
         /// Its number in this run.
@@ -355,8 +339,8 @@ pub enum Event {
         database: String,
         /// The epoch that it was granted.
         epoch: u64,
-        /// The head's lineage.
-        lineage: u64,
+        /// When it logged that, in milliseconds since the run began.
+        logged_ms: u64,
         /// The head's txid.
         txid: u64,
     },

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::event::{Event, Position, Recorded, Row, Wanted};
+use super::event::{Event, Recorded, Row, Wanted};
 use super::generation::Generation;
 use super::trails::Trails;
 
@@ -38,9 +38,7 @@ pub(super) struct Live {
 struct Database {
     generation: Generation,
     last_committed: u64,
-    promised: Vec<Position>,
-    /// Whether destinations also have another cluster's history of it.
-    is_doubled: bool,
+    promised: BTreeSet<u64>,
 }
 
 impl Live {
@@ -71,10 +69,7 @@ impl Live {
             Event::SyncPromised { sync, promise } => {
                 self.seen.promises += 1;
                 if let Some(database) = self.syncs.remove(sync) {
-                    let promised = &mut self.database(&database).promised;
-                    if promised.last() != Some(&promise.position) {
-                        promised.push(promise.position.clone());
-                    }
+                    self.database(&database).promised.insert(promise.position.txid);
                 }
             }
             Event::SyncFailed { sync, .. } => {
@@ -83,7 +78,6 @@ impl Live {
             Event::FaultBegan { .. } => self.seen.faults_under_way += 1,
             Event::FaultEnded { .. } => self.seen.faults_under_way = self.seen.faults_under_way.saturating_sub(1),
             Event::Restored { .. } => self.seen.restores += 1,
-            Event::BothHistoriesAsked { database, .. } => self.database(database).is_doubled = true,
             Event::MajorityLost => self.losses_ms.push(recorded.at_ms),
             _ => {}
         }
@@ -102,21 +96,8 @@ impl Live {
     }
 
     pub(super) fn promised(&self, database: &str) -> Vec<Wanted> {
-        let promised = self.databases.get(database).map_or(&[][..], |database| &database.promised);
-        let newest = promised.last().map(|position| position.lineage);
-        let states: BTreeSet<_> = promised.iter().map(|position| (position.lineage, position.txid)).collect();
-        let wanted = |(lineage, txid)| {
-            let lineage = Some(lineage).filter(|_| Some(lineage) != newest);
-            Wanted { txid: Some(txid), lineage, as_of_ms: None }
-        };
-        states.into_iter().map(wanted).collect()
-    }
-
-    /// How to request the newest state from a destination.
-    pub(super) fn newest(&self, database: &str) -> Wanted {
-        let doubled = self.databases.get(database).filter(|database| database.is_doubled);
-        let newest = doubled.and_then(|database| database.promised.last());
-        Wanted { lineage: newest.map(|position| position.lineage), ..Wanted::default() }
+        let promised = self.databases.get(database).into_iter().flat_map(|database| &database.promised);
+        promised.map(|txid| Wanted { txid: Some(*txid), as_of_ms: None }).collect()
     }
 
     pub(super) fn losses_ms(&self) -> &[u64] {

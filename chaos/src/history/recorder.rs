@@ -97,15 +97,9 @@ impl Recorder {
         self.lock().live.committed_by(database, application, ms)
     }
 
-    /// The promised states of a database, in order. The lineage is omitted if it is the newest.
+    /// The promised states of a database, in order.
     pub fn promised(&self, database: &str) -> Vec<Wanted> {
         self.lock().live.promised(database)
-    }
-
-    /// How to request the newest state of a database from a destination. It names the lineage if another cluster has
-    /// left one there too.
-    pub fn newest(&self, database: &str) -> Wanted {
-        self.lock().live.newest(database)
     }
 
     /// When a majority of the nodes was lost for good, in milliseconds since the run began.

@@ -1,7 +1,6 @@
 //! A random operator. It does what the guides describe for `seawall run`, one small step after the other. After each,
 //! restores must give what a model says.
 
-mod advice;
 mod backups;
 mod calendar;
 mod machine;

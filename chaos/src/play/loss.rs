@@ -3,7 +3,7 @@
 use anyhow::{Context, ensure};
 
 use super::Player;
-use super::machine::{Move, move_application, offer, shut_off, wait_for_a_new_commit};
+use super::machine::{Move, keep_file, move_application, offer, shut_off, wait_for_a_new_commit};
 use super::strike::Undo;
 use super::victims::Victim;
 use crate::history::Event;
@@ -34,7 +34,7 @@ impl<'a> Player<'a> {
         during_a_loss: bool,
     ) -> anyhow::Result<Vec<Undo<'a>>> {
         let (stage, host) = (self.stage, self.choose(&Target::AnyApplicationHost));
-        // The destinations must know the old machine's copy to tell it from the new one.
+        // The destinations must have a history that the new machine continues.
         for syncs in stage.syncs() {
             syncs.insist("all", stage.scenario().recovery_limit).context("the destinations do not catch up")?;
         }
@@ -45,6 +45,7 @@ impl<'a> Player<'a> {
         let (agent, old) = move_application(stage, fault, &host, how)?;
         if during_a_loss {
             start_anew(stage, fault, None)?;
+            keep_file(stage, agent, fault)?;
         }
         // If no destination has a commit of the new machine, nothing speaks against the old one.
         wait_for_a_new_commit(stage, agent).context("the new machine's commits do not reach the destinations")?;

@@ -13,6 +13,7 @@ use rand::RngExt;
 use super::Player;
 use super::strike::Undo;
 use super::victims::Victim;
+use crate::advice::{KEEPING, options_to_keep_file};
 use crate::history::{Event, Wanted};
 use crate::journal::beside;
 use crate::restoration::Restore;
@@ -24,17 +25,14 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to ask it at a time, and how long to wait in between.
 const SHORT: Duration = Duration::from_secs(1);
 
-/// Agents log this about a copy that the cluster does not follow.
-const NOT_SHIPPED: &str = "is not shipped";
-
 /// How a database gets to its new machine.
 #[derive(Clone, Copy)]
 pub(super) enum Move {
     /// `seawall restore`, from the cluster.
     Restore,
-    /// `cp -a`, which also copies the number by which the cluster knows the file, after a clean stop.
+    /// `cp -a`, which also copies its note, after a clean stop.
     Copy,
-    /// The same after a power cut, which only a cluster that does not know the database accepts.
+    /// The same after a power cut, so that its note does not count.
     CopyAfterPowerCut,
 }
 
@@ -167,19 +165,38 @@ fn switch_on(fault: u32, victims: &[Victim<'_>]) -> anyhow::Result<()> {
 
 /// Lets an agent try to ship a copy that is not the newest, and records the result. Returns whether it could.
 pub(super) fn offer(stage: &Stage, old: &Agent, fault: u32) -> anyhow::Result<bool> {
-    let (syncs, began) = (stage.syncs_of(old), Instant::now());
     old.service.start()?;
-    let refusal = loop {
-        let Err(error) = syncs.once("quorum", SHORT) else { break None };
-        let said = error.to_string();
-        if said.contains(NOT_SHIPPED) || began.elapsed() > TIMEOUT {
-            break Some(said);
-        }
-        thread::sleep(SHORT);
-    };
+    let is_refused = ask_for_refusal(stage, old);
     old.service.kill(fault);
     fs::remove_dir_all(old.path.parent().context("the database is not in a directory")?)?;
-    let (agent, database, is_shipped) = (old.service.name().to_owned(), old.database.clone(), refusal.is_none());
+    Ok(!is_refused)
+}
+
+/// Records whether a running agent is refused, as it must be, and returns that.
+pub(super) fn ask_for_refusal(stage: &Stage, agent: &Agent) -> bool {
+    let refusal = refusal_of(stage, agent);
+    let (agent, database, is_refused) = (agent.service.name().to_owned(), agent.database.clone(), refusal.is_some());
     stage.recorder().record(Event::OldCopyOffered { agent, database, refusal });
-    Ok(is_shipped)
+    is_refused
+}
+
+/// If the file of a running agent is refused, restarts the agent with the options that are advised to keep the file.
+pub(super) fn keep_file(stage: &Stage, agent: &Agent, fault: u32) -> anyhow::Result<()> {
+    let Some(refusal) = refusal_of(stage, agent) else { return Ok(()) };
+    let options = options_to_keep_file(&refusal).with_context(|| format!("nothing is advised: {refusal}"))?;
+    agent.service.terminate(fault);
+    agent.start_once_with(options);
+    Ok(agent.service.release(fault)?)
+}
+
+/// Why an agent does not ship its file; `None` if it does.
+fn refusal_of(stage: &Stage, agent: &Agent) -> Option<String> {
+    let (syncs, began) = (stage.syncs_of(agent), Instant::now());
+    loop {
+        let said = syncs.once("quorum", SHORT).err()?.to_string();
+        if said.contains(KEEPING) || began.elapsed() > TIMEOUT {
+            return Some(said);
+        }
+        thread::sleep(SHORT);
+    }
 }

@@ -175,9 +175,9 @@ impl Scenario {
     }
 
     /// Whether health must be green in the end. It need not if the previous version runs, which may be unable to prove
-    /// it, or if another cluster has left its history at the destinations, which verification reports for good.
+    /// it.
     pub fn ends_green(&self) -> bool {
-        !self.needs_previous() && self.faults.iter().all(|plan| plan.action != Action::DoubleCluster)
+        !self.needs_previous()
     }
 
     /// Whether hosts need separate networks and names.

@@ -130,8 +130,8 @@ pub enum Action {
     /// A caller with a token for another database tries to ship its own file in the agent's place, to restore the
     /// agent's database, and to remove a node.
     Trespass,
-    /// Starts a second cluster with the same configuration and a copy of the database, which it ships to the same
-    /// destinations.
+    /// Starts a second cluster with the same configuration and a copy of the database, which it must not ship to
+    /// the same destinations.
     DoubleCluster,
     /// Starts a second agent for a database, as if someone had forgotten the first.
     SecondAgent {

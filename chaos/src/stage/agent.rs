@@ -2,7 +2,11 @@
 
 use std::fs;
 use std::io;
+use std::mem;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::history::Recorder;
 use crate::net::Host;
@@ -34,6 +38,8 @@ pub struct Agent {
     pub socket: PathBuf,
     /// The installed version of the program.
     pub installed: Installed,
+    /// More options for its next start.
+    once: Arc<Mutex<Vec<String>>>,
 }
 
 impl Agent {
@@ -63,14 +69,22 @@ impl Agent {
         let installed = Installed::new(directory.join(format!("{name}.program")), first)?;
         let (log, program, label) = (directory.join(format!("{name}.log")), installed.clone(), name.to_owned());
         let environment = tool.environment().to_vec();
+        let once = Arc::<Mutex<Vec<String>>>::default();
+        let options = Arc::clone(&once);
         let service = Service::new(name, host, recorder.clone(), move || {
             let launch = Launch::new(&label, program.path(), &log)
                 .arguments(["agent", "--log-format", "json", "--log-level", "info", "--config"])
                 .arguments([&configuration])
-                .arguments(takes_over.then_some("--take-over"));
+                .arguments(takes_over.then_some("--take-over"))
+                .arguments(mem::take(&mut *options.lock()));
             Ok(environment.iter().fold(launch, |launch, (key, value)| launch.environment(key, value)))
         });
-        Ok(Self { service, database: database.to_owned(), path: path.to_owned(), socket, installed })
+        Ok(Self { service, database: database.to_owned(), path: path.to_owned(), socket, installed, once })
+    }
+
+    /// Adds these options to its next start.
+    pub fn start_once_with(&self, options: Vec<String>) {
+        *self.once.lock() = options;
     }
 
     /// Its log.

@@ -9,10 +9,8 @@ use rusqlite::{Connection, OpenFlags};
 use super::agent::{Agent, Surroundings};
 use super::{INSECURE, Node, Stage, sections};
 use crate::application::{Application, Language};
-use crate::history::Promise;
 use crate::scenario::Scenario;
 use crate::service::Service;
-use crate::tool::ToolError;
 
 /// How long an application may block the copying of its database.
 const BUSY: Duration = Duration::from_secs(5);
@@ -20,7 +18,7 @@ const BUSY: Duration = Duration::from_secs(5);
 /// A node, an agent and an application on the operator's host, with a copy of one of the run's databases. They use the
 /// run's destinations, but their commits are not in its history.
 pub struct Double {
-    /// Ships the copy.
+    /// Tries to ship the copy.
     pub agent: Agent,
     /// Writes to the copy.
     pub application: Service,
@@ -62,21 +60,6 @@ impl Stage {
 }
 
 impl Double {
-    /// Waits until all destinations have everything that is committed in the copy.
-    ///
-    /// # Errors
-    /// The last error, if this takes longer than `limit`.
-    pub fn sync(&self, stage: &Stage, limit: Duration) -> Result<Promise, ToolError> {
-        let Agent { service, socket, database, .. } = &self.agent;
-        let deadline = std::time::Instant::now() + limit;
-        loop {
-            match stage.tool().sync(service.host(), socket, database, "all", limit) {
-                Err(_) if std::time::Instant::now() < deadline => {}
-                outcome => return outcome,
-            }
-        }
-    }
-
     /// Stops it for good.
     pub fn end(&self, hold: u32) {
         [&self.application, &self.agent.service, &self.node.service].into_iter().for_each(|service| service.kill(hold));

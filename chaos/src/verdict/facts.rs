@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::health::Health;
-use super::lineages::Lineages;
 use super::machines::Machines;
 use super::outcome::{Counts, Recovery};
 use super::rights::Rights;
@@ -19,14 +18,6 @@ pub(super) struct At {
     pub(super) ms: u64,
 }
 
-/// A position in the history of a database: a lineage, by its [number](Lineages), and a txid.
-pub(super) type HistoryPosition = (u64, u64);
-
-/// The place of a position.
-pub(super) fn history_position(position: &Position) -> HistoryPosition {
-    (position.lineage, position.txid)
-}
-
 /// A sync that was started.
 pub(super) struct Asked {
     pub(super) at: At,
@@ -35,6 +26,7 @@ pub(super) struct Asked {
     pub(super) receipt: String,
     pub(super) seq: u64,
     life: u32,
+    cluster: usize,
 }
 
 /// A promise, with the sync that gave it.
@@ -44,6 +36,15 @@ pub(super) struct Given {
     pub(super) promise: Promise,
     /// The [life](Database::life) in which the sync ran; `None` if another one started meanwhile.
     pub(super) life: Option<u32>,
+    /// The same for the [cluster](Database::cluster).
+    pub(super) cluster: Option<usize>,
+}
+
+impl Given {
+    /// The promised txid.
+    pub(super) const fn txid(&self) -> u64 {
+        self.promise.position.txid
+    }
 }
 
 /// A restore.
@@ -51,8 +52,8 @@ pub(super) struct Restore {
     pub(super) at: At,
     pub(super) source: String,
     pub(super) wanted: Wanted,
-    /// Whether it asked for the newest state.
-    pub(super) is_newest: bool,
+    /// The [cluster](Database::cluster) at its time.
+    pub(super) cluster: usize,
     pub(super) at_rest: bool,
     /// Whether the restored state had to remain as it was. This is not required if a majority of the nodes was lost
     /// afterwards, and no destination had the state.
@@ -66,12 +67,14 @@ pub(super) struct Restore {
 /// What is known about a database.
 #[derive(Default)]
 pub(super) struct Database {
-    pub(super) lineages: Lineages,
     pub(super) source: Source,
     /// Promises that must be kept, in order.
     pub(super) promises: Vec<Given>,
     pub(super) restores: Vec<Restore>,
     pub(super) claims: Vec<Claim>,
+    /// For each loss of a majority, the highest row that had been reported by then.
+    pub(super) rows_at_losses: Vec<u64>,
+    highest_row: u64,
     /// Since when syncs have been waiting for a promise.
     waiting_since: Option<u64>,
 }
@@ -80,18 +83,19 @@ impl Database {
     /// The current life, from 0. Within a life, later states have no fewer rows. A life ends when the source may lose
     /// rows. It also ends when the cluster may, until the cluster has caught up again.
     pub(super) fn life(&self) -> u32 {
-        self.source.now() + self.lineages.losses()
+        self.source.now() + self.cluster() as u32
+    }
+
+    /// The current cluster, as the number of majorities that were lost before it.
+    pub(super) fn cluster(&self) -> usize {
+        self.rows_at_losses.len()
     }
 
     /// Of what was promised, only what a destination had must still be kept. The txids of the rest may be used again.
     fn lose_what_no_destination_has(&mut self) {
-        self.lineages.lose();
-        let mut kept: BTreeMap<u64, u64> = BTreeMap::new();
-        for Promise { position, destinations, .. } in self.promises.iter().map(|given| &given.promise) {
-            let reached = kept.entry(position.lineage).or_default();
-            *reached = destinations.values().copied().chain([*reached]).max().unwrap_or_default();
-        }
-        let is_kept = |position: &Position| kept.get(&position.lineage).is_some_and(|last| position.txid <= *last);
+        self.rows_at_losses.push(self.highest_row);
+        let kept = self.promises.iter().flat_map(|given| given.promise.destinations.values()).max().copied();
+        let is_kept = |position: &Position| Some(position.txid) <= kept;
         self.promises.retain(|given| is_kept(&given.promise.position));
         for restore in &mut self.restores {
             restore.is_owed &= restore.outcome.as_ref().is_ok_and(|content| is_kept(&content.position));
@@ -110,8 +114,10 @@ pub(super) struct Claim {
     pub(super) at: At,
     pub(super) agent: String,
     pub(super) epoch: u64,
-    /// The lineage and txid of the head when the claim was granted.
-    pub(super) head: (u64, u64),
+    /// The txid of the head when the claim was granted.
+    pub(super) head: u64,
+    /// The [cluster](Database::cluster) that granted it.
+    pub(super) cluster: usize,
 }
 
 /// One sample of a process.
@@ -151,16 +157,6 @@ pub(super) struct OldCopy {
     pub(super) refusal: Option<String>,
 }
 
-/// A restore from a destination that has the histories of two clusters.
-pub(super) struct Double {
-    pub(super) at: At,
-    pub(super) place: String,
-    /// The error of a restore that named no lineage; `None` if it returned a file.
-    pub(super) refusal: Option<String>,
-    /// What is wrong with the other cluster's history.
-    pub(super) problem: Option<String>,
-}
-
 /// The participants of the run.
 #[derive(Default)]
 pub(super) struct Cast {
@@ -192,7 +188,6 @@ pub(super) struct Facts {
     pub(super) rights: Rights,
     pub(super) health: Health,
     pub(super) old_copies: Vec<OldCopy>,
-    pub(super) doubles: Vec<Double>,
     /// The times at which a majority of the nodes was lost for good.
     pub(super) losses_ms: Vec<u64>,
     /// Where there are no nodes.
@@ -255,10 +250,14 @@ impl Facts {
             Event::Committed { application, database, seq, chain, took_us } => {
                 self.counts.commits += 1;
                 self.commit_times_us.push(*took_us);
-                self.database(database).source.committed(at, application, *seq, *chain);
+                let database = self.database(database);
+                database.highest_row = database.highest_row.max(*seq);
+                database.source.committed(at, application, *seq, *chain);
             }
             Event::Resumed { application, database, seq, chain } => {
-                self.database(database).source.resumed(at, application, *seq, *chain);
+                let database = self.database(database);
+                database.highest_row = database.highest_row.max(*seq);
+                database.source.resumed(at, application, *seq, *chain);
             }
             Event::Disturbed { application, database, line } => {
                 self.database(database).source.disturbed(at, application, line);
@@ -274,10 +273,6 @@ impl Facts {
                 let (agent, database, refusal) = (agent.clone(), database.clone(), refusal.clone());
                 self.old_copies.push(OldCopy { at, agent, database, refusal });
             }
-            Event::BothHistoriesAsked { database, source, refusal, problem } => {
-                let place = format!("{database} at {source}");
-                self.doubles.push(Double { at, place, refusal: refusal.clone(), problem: problem.clone() });
-            }
             Event::MajorityLost => {
                 self.losses_ms.push(at.ms);
                 self.databases.values_mut().for_each(Database::lose_what_no_destination_has);
@@ -286,9 +281,9 @@ impl Facts {
                 self.counts.syncs += 1;
                 let known = self.database(database);
                 known.waiting_since.get_or_insert(at.ms);
-                let life = known.life();
+                let (life, cluster) = (known.life(), known.cluster());
                 let (agent, database, receipt) = (agent.clone(), database.clone(), receipt.clone());
-                self.asked.insert(*sync, Asked { at, agent, database, receipt, seq: *seq, life });
+                self.asked.insert(*sync, Asked { at, agent, database, receipt, seq: *seq, life, cluster });
             }
             Event::SyncPromised { sync, promise } => self.promised(at, *sync, promise),
             Event::SyncFailed { sync, .. } => {
@@ -299,10 +294,10 @@ impl Facts {
                 let sample = Sample { at, memory: *resident_bytes, descriptors: *descriptors, disk: *disk_bytes };
                 self.lives.entry((process.clone(), *pid)).or_default().push(sample);
             }
-            Event::Claimed { agent, database, epoch, lineage, txid } => {
-                let database = self.database(database);
-                let head = (database.lineages.number(*lineage), *txid);
-                database.claims.push(Claim { at, agent: agent.clone(), epoch: *epoch, head });
+            Event::Claimed { agent, database, epoch, logged_ms, txid } => {
+                let cluster = self.losses_ms.partition_point(|loss| loss < logged_ms);
+                let claim = Claim { at, agent: agent.clone(), epoch: *epoch, head: *txid, cluster };
+                self.database(database).claims.push(claim);
             }
             Event::EndedByItself { process, ending } => {
                 self.endings.push((at, format!("{process} ended by itself: {ending}")))
@@ -352,9 +347,8 @@ impl Facts {
         self.counts.longest_without_promise_ms = self.counts.longest_without_promise_ms.max(waited);
         database.waiting_since = None;
         let life = (asked.life == database.life()).then_some(asked.life);
-        let mut promise = promise.clone();
-        promise.position.lineage = database.lineages.number(promise.position.lineage);
-        database.promises.push(Given { at, asked, promise, life });
+        let cluster = (asked.cluster == database.cluster()).then_some(asked.cluster);
+        database.promises.push(Given { at, asked, promise: promise.clone(), life, cluster });
     }
 
     fn restore(
@@ -362,20 +356,13 @@ impl Facts {
         at: At,
         database: &str,
         source: &str,
-        mut wanted: Wanted,
+        wanted: Wanted,
         at_rest: bool,
-        mut outcome: Result<RestoredContent, String>,
+        outcome: Result<RestoredContent, String>,
     ) {
         let database = self.database(database);
-        let told = outcome.as_mut().ok().map(|content| &mut content.position.lineage);
-        for lineage in wanted.lineage.iter_mut().chain(told) {
-            *lineage = database.lineages.number(*lineage);
-        }
-        let newest = database.promises.last().map(|given| given.promise.position.lineage);
-        let is_newest = Wanted { lineage: None, ..wanted } == Wanted::default()
-            && wanted.lineage.is_none_or(|lineage| Some(lineage) == newest);
-        let (source, rest) = (source.to_owned(), database.source.rest());
-        database.restores.push(Restore { at, source, wanted, is_newest, at_rest, is_owed: true, rest, outcome });
+        let (source, cluster, rest) = (source.to_owned(), database.cluster(), database.source.rest());
+        database.restores.push(Restore { at, source, wanted, cluster, at_rest, is_owed: true, rest, outcome });
     }
 
     fn database(&mut self, name: &str) -> &mut Database {

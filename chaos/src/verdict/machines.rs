@@ -1,6 +1,6 @@
 //! Promise 1 where machines with `seawall run` come and go: whatever any of them was promised is in what the last one
 //! left, in one line. Of two that write at the same time only one is promised anything
-//! (`docs/adr/0028-generations-write-down-their-order.md`).
+//! (`docs/adr/0034-one-history-for-each-database.md`).
 
 use std::collections::BTreeMap;
 
@@ -139,7 +139,7 @@ mod tests {
     }
 
     fn position() -> Position {
-        Position { lineage: 1, txid: 1, checksum: "1".to_owned() }
+        Position { txid: 1, checksum: "1".to_owned() }
     }
 
     fn promised(sync: u64) -> Event {
@@ -210,7 +210,8 @@ mod tests {
     fn every_destination_gives_back_what_was_left() {
         assert_eq!(violated(vec![journal(), restored(2, 20, false)]), [Property::NothingLost]);
         assert_eq!(violated(vec![journal(), restored(3, 30, false)]), [Property::NeverWrong]);
-        let (source, wanted, message) = ("s3".to_owned(), Wanted::default(), "which lineage?".to_owned());
+        let (source, wanted, message) =
+            ("s3".to_owned(), Wanted::default(), "no state includes all the others".to_owned());
         let failed = Event::RestoreFailed { database: database(), source, wanted, at_rest: true, message };
         assert_eq!(violated(vec![journal(), failed]), [Property::NothingLost]);
         assert_eq!(violated(vec![journal()]), [Property::Vacuous]);

@@ -4,7 +4,6 @@
 mod copies;
 mod facts;
 mod health;
-mod lineages;
 mod machines;
 mod membership;
 mod outcome;

@@ -64,12 +64,6 @@ fn offer(history: &mut Vec<Recorded>, refusal: Option<&str>) {
     insert_before_the_healing(history, Event::OldCopyOffered { agent, database, refusal });
 }
 
-fn double(history: &mut Vec<Recorded>, refusal: Option<&str>, problem: Option<&str>) {
-    let (database, source) = (DATABASE.to_owned(), "s3".to_owned());
-    let (refusal, problem) = (refusal.map(str::to_owned), problem.map(str::to_owned));
-    insert_before_the_healing(history, Event::BothHistoriesAsked { database, source, refusal, problem });
-}
-
 /// Changes what the last restore after a green answer has found.
 fn green(history: &mut [Recorded], instead: &Found) {
     last(history, |event| match event {
@@ -183,11 +177,8 @@ pub(super) const PLANTS: &[Plant] = &[
     }),
     ("an older epoch promises beyond a newer claim", Property::OneWriter, |history| {
         let (agent, database) = ("agent-y".to_owned(), DATABASE.to_owned());
-        let promised = history.iter().rev().find_map(|recorded| match &recorded.event {
-            Event::SyncPromised { promise, .. } => Some(promise.position.lineage),
-            _ => None,
-        });
-        let claimed = Event::Claimed { agent, database, epoch: 1000, lineage: promised.unwrap(), txid: 1 };
+        let logged_ms = history[history.len() - 1].at_ms;
+        let claimed = Event::Claimed { agent, database, epoch: 1000, logged_ms, txid: 1 };
         insert_before_the_healing(history, claimed);
     }),
     ("two agents share an epoch", Property::OneWriter, |history| {
@@ -202,13 +193,6 @@ pub(super) const PLANTS: &[Plant] = &[
     }),
     ("an old copy becomes the newest", Property::OneHistory, |history| offer(history, None)),
     ("an old copy is refused for another reason", Property::Vacuous, |history| offer(history, Some("no node answers"))),
-    ("one of two histories is restored without asking", Property::OneHistory, |history| double(history, None, None)),
-    ("another cluster's history is damaged", Property::OneHistory, |history| {
-        double(history, Some("1: last commit today"), Some("page 1 is another"));
-    }),
-    ("a restore does not ask which history is meant", Property::Vacuous, |history| {
-        double(history, Some("no room"), None)
-    }),
     ("a row is lost in the source", Property::LeftAlone, |history| {
         let (application, database) = application();
         let healed = history.iter().position(|recorded| recorded.event == Event::Healed).unwrap();

@@ -2,7 +2,7 @@
 //! everything that was committed before the sync began, and that this state and every later one can be restored from
 //! then on.
 
-use super::facts::{Database, Facts, Given, HistoryPosition, Restore, history_position};
+use super::facts::{Database, Facts, Given, Restore};
 use super::outcome::{Property, Violation};
 use crate::history::Wanted;
 
@@ -30,18 +30,18 @@ impl Check<'_> {
         let promises = &self.database.promises;
         let mut furthest: Vec<&Given> = Vec::with_capacity(promises.len());
         for given in promises {
-            let before = furthest.last().copied().filter(|before| there(before) >= there(given));
+            let before = furthest.last().copied().filter(|before| before.txid() >= given.txid());
             furthest.push(before.unwrap_or(given));
         }
         let behind = promises.iter().filter_map(|given| {
             let known = promises.partition_point(|earlier| earlier.at.line < given.asked.at.line);
             let earlier = *furthest.get(known.checked_sub(1)?)?;
-            (there(earlier) > there(given)).then(|| {
+            (earlier.txid() > given.txid()).then(|| {
                 let what = format!(
-                    "{}: a sync promised {}, but one that began later promised {}",
+                    "{}: a sync promised txid {}, but one that began later promised txid {}",
                     self.name,
-                    show(there(earlier)),
-                    show(there(given))
+                    earlier.txid(),
+                    given.txid()
                 );
                 self.lost(given.at.ms, what, vec![earlier.at.line, given.asked.at.line, given.at.line])
             })
@@ -63,7 +63,7 @@ impl Check<'_> {
                 if watermark.is_none_or(|watermark| watermark < given.promise.position.txid) {
                     let at = watermark.map_or("not named".to_owned(), |watermark| format!("at txid {watermark}"));
                     let what =
-                        format!("{}: a sync promised {}, but {destination} was {at}", self.name, show(there(given)));
+                        format!("{}: a sync promised txid {}, but {destination} was {at}", self.name, given.txid());
                     found.push(self.lost(given.at.ms, what, vec![given.asked.at.line, given.at.line]));
                 }
             }
@@ -75,13 +75,13 @@ impl Check<'_> {
         let before = self.database.promised_before(restore.at);
         match &restore.outcome {
             Ok(content) => {
-                let restored = history_position(&content.position);
+                let restored = content.position.txid;
                 let mut found = self.rows_are_there(restore, restored, content.seq);
-                if restore.at_rest && restore.is_newest {
+                if restore.at_rest && restore.wanted == Wanted::default() {
                     found.extend(self.is_the_newest(restore, before, restored, (content.seq, content.chain)));
                 }
                 if let Some(ms) = restore.wanted.as_of_ms {
-                    found.extend(self.is_of_its_time(restore, ms, restored));
+                    found.extend(self.is_of_its_time(restore, ms, restored, content.seq));
                 }
                 found
             }
@@ -94,19 +94,21 @@ impl Check<'_> {
     }
 
     /// A restored state must have every row that was committed before the syncs whose promises it includes.
-    fn rows_are_there(&self, restore: &Restore, restored: HistoryPosition, seq: u64) -> Vec<Violation> {
-        let promises = self.database.promises.iter();
+    fn rows_are_there(&self, restore: &Restore, restored: u64, seq: u64) -> Vec<Violation> {
+        // A later cluster may have given the txid of a lost state to another one.
+        let is_comparable = |given: &&Given| restore.is_owed || given.cluster <= Some(restore.cluster);
+        let promises = self.database.promises.iter().filter(is_comparable);
         let missing = promises
-            .filter(|given| given.asked.seq > seq && there(given) <= restored && self.includes(given, restored));
+            .filter(|given| given.asked.seq > seq && given.txid() <= restored && self.includes(given, restored));
         // The promise with the most missing rows is enough.
         let worst = missing.max_by_key(|given| given.asked.seq);
         let violation = worst.map(|given| {
             let what = format!(
-                "{}: {} was promised after row {} had been committed, but {} restored from {} ends with row {seq}",
+                "{}: txid {} was promised after row {} had been committed, but txid {} restored from {} ends with row {seq}",
                 self.name,
-                show(there(given)),
+                given.txid(),
                 given.asked.seq,
-                show(restored),
+                restored,
                 restore.source
             );
             self.lost(restore.at.ms, what, vec![given.asked.at.line, given.at.line, restore.at.line])
@@ -116,31 +118,24 @@ impl Check<'_> {
 
     /// Whether a later state of the same history must have the rows of a promise. It need not if the source may have
     /// lost them since.
-    fn includes(&self, given: &Given, restored: HistoryPosition) -> bool {
+    fn includes(&self, given: &Given, restored: u64) -> bool {
         let Some(life) = given.life else { return false };
-        if given.promise.position.lineage != restored.0 {
-            return false;
-        }
-        if there(given) == restored || life == self.database.life() {
+        if given.txid() == restored || life == self.database.life() {
             return true;
         }
         // It cannot be in this life if a later state was promised in the same life.
-        self.database.promises.iter().any(|other| other.life == Some(life) && there(other) >= restored)
+        self.database.promises.iter().any(|other| other.life == Some(life) && other.txid() >= restored)
     }
 
     /// At rest, the newest state must be what the applications left, and must include all promises.
-    fn is_the_newest(
-        &self,
-        restore: &Restore,
-        before: &[Given],
-        restored: HistoryPosition,
-        last: (u64, u64),
-    ) -> Vec<Violation> {
+    fn is_the_newest(&self, restore: &Restore, before: &[Given], restored: u64, last: (u64, u64)) -> Vec<Violation> {
         let mut found = Vec::new();
-        if let Some(given) = before.iter().max_by_key(|given| there(given)).filter(|given| there(given) > restored) {
-            let (promised, newest) = (show(there(given)), show(restored));
-            let what =
-                format!("{}: {promised} was promised, but the newest from {} is {newest}", self.name, restore.source);
+        if let Some(given) = before.iter().max_by_key(|given| given.txid()).filter(|given| given.txid() > restored) {
+            let (promised, newest) = (given.txid(), restored);
+            let what = format!(
+                "{}: txid {promised} was promised, but the newest from {} is txid {newest}",
+                self.name, restore.source
+            );
             found.push(self.lost(restore.at.ms, what, vec![given.at.line, restore.at.line]));
         }
         if let Some(rest) = restore.rest.filter(|rest| (rest.seq, rest.chain) != last) {
@@ -155,23 +150,22 @@ impl Check<'_> {
 
     /// The state as of some time must have everything that was promised by then, and must not belong to a later
     /// cluster.
-    fn is_of_its_time(&self, restore: &Restore, ms: u64, restored: HistoryPosition) -> Vec<Violation> {
+    fn is_of_its_time(&self, restore: &Restore, ms: u64, restored: u64, seq: u64) -> Vec<Violation> {
         let mut found = Vec::new();
         let by_then = self.database.promised_before(restore.at).iter().filter(|given| given.at.ms <= ms);
-        if let Some(given) = by_then.max_by_key(|given| there(given)).filter(|given| there(given) > restored) {
-            let (promised, given_back) = (show(there(given)), show(restored));
+        if let Some(given) = by_then.max_by_key(|given| given.txid()).filter(|given| given.txid() > restored) {
+            let (promised, given_back) = (given.txid(), restored);
             let what = format!(
-                "{}: {promised} was promised by {ms} ms, but a restore to that time returned {given_back}",
+                "{}: txid {promised} was promised by {ms} ms, but a restore to that time returned txid {given_back}",
                 self.name
             );
             found.push(self.lost(restore.at.ms, what, vec![given.at.line, restore.at.line]));
         }
         let lost_by_then = self.facts.losses_ms.partition_point(|loss| *loss < ms);
-        if self.database.lineages.cluster(restored.0).is_some_and(|lost| lost as usize > lost_by_then) {
+        if self.database.rows_at_losses.get(lost_by_then).is_some_and(|rows| seq > *rows) {
             let what = format!(
-                "{}: a restore to {ms} ms returned {}, of a cluster that started later",
-                self.name,
-                show(restored)
+                "{}: a restore to {ms} ms returned txid {}, with row {seq}, which only a later cluster has had",
+                self.name, restored
             );
             found.push(self.lost(restore.at.ms, what, vec![restore.at.line]));
         }
@@ -179,32 +173,30 @@ impl Check<'_> {
     }
 
     fn should_have_been_given(&self, restore: &Restore, before: &[Given], message: &str) -> Option<Violation> {
-        let newest = before.iter().max_by_key(|given| there(given))?;
+        let newest = before.iter().max_by_key(|given| given.txid())?;
         let (given, what) = match restore.wanted {
             Wanted { as_of_ms: Some(ms), .. } => {
                 let by_then = before.iter().filter(|given| given.at.ms <= ms);
-                (by_then.max_by_key(|given| there(given))?, format!("the state after {ms} ms"))
+                (by_then.max_by_key(|given| given.txid())?, format!("the state after {ms} ms"))
             }
             Wanted { txid: None, .. } => (newest, "the newest".to_owned()),
-            Wanted { txid: Some(txid), lineage, .. } if restore.source == ANY => {
-                // A txid without a lineage belongs to the newest one.
-                let asked = (lineage.unwrap_or(newest.promise.position.lineage), txid);
-                let given = before.iter().filter(|given| there(given) == asked).max_by_key(|given| given.at.ms)?;
+            Wanted { txid: Some(asked), .. } if restore.source == ANY => {
+                let given = before.iter().filter(|given| given.txid() == asked).max_by_key(|given| given.at.ms)?;
                 let age = restore.at.ms - given.at.ms;
-                if there(newest) != asked && self.facts.limits.history_kept_ms.is_some_and(|kept| age > kept) {
+                if newest.txid() != asked && self.facts.limits.history_kept_ms.is_some_and(|kept| age > kept) {
                     return None;
                 }
-                if there(newest) != asked && self.may_be_spanned(before, given) {
+                if newest.txid() != asked && self.may_be_spanned(before, given) {
                     return None;
                 }
-                (given, show(asked))
+                (given, format!("txid {asked}"))
             }
             // A single origin may lack some of the older states.
             Wanted { txid: Some(_), .. } => return None,
         };
-        let promised = show(there(given));
+        let promised = given.txid();
         let what = format!(
-            "{}: {what} cannot be restored from {}, although {promised} was promised: {message}",
+            "{}: {what} cannot be restored from {}, although txid {promised} was promised: {message}",
             self.name, restore.source
         );
         Some(self.lost(restore.at.ms, what, vec![given.at.line, restore.at.line]))
@@ -215,22 +207,10 @@ impl Check<'_> {
     fn may_be_spanned(&self, before: &[Given], given: &Given) -> bool {
         let Some(loss) = self.facts.losses_ms.iter().rfind(|loss| **loss < given.at.ms) else { return false };
         let is_receipt = |other: &Given| other.asked.at.ms > *loss && !other.promise.destinations.is_empty();
-        !before.iter().any(|other| is_receipt(other) && there(other) <= there(given))
+        !before.iter().any(|other| is_receipt(other) && other.txid() <= given.txid())
     }
 
     fn lost(&self, at_ms: u64, what: String, evidence: Vec<u64>) -> Violation {
         Violation { property: Property::NothingLost, what, at_ms, evidence }
-    }
-}
-
-fn there(given: &Given) -> HistoryPosition {
-    history_position(&given.promise.position)
-}
-
-/// Formats a place.
-fn show((lineage, txid): HistoryPosition) -> String {
-    match lineage {
-        1 => format!("txid {txid}"),
-        _ => format!("txid {txid} of lineage {lineage}"),
     }
 }

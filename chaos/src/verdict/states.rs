@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::facts::{At, Database, Facts, HistoryPosition, Restore, history_position};
+use super::facts::{At, Database, Facts, Restore};
 use super::outcome::{Property, Violation};
 use super::source::Known;
 use crate::history::RestoredContent;
@@ -49,10 +49,6 @@ impl Check<'_> {
         if let Some(txid) = asked.txid.filter(|txid| *txid != content.position.txid) {
             wrong(format!("txid {txid} was requested, but {from} was returned"), vec![line]);
         }
-        let given = content.position.lineage;
-        if let Some(lineage) = asked.lineage.filter(|lineage| *lineage != given) {
-            wrong(format!("lineage {lineage} was requested, but {from} belongs to lineage {given}"), vec![line]);
-        }
         let (seq, chain) = (content.seq, content.chain);
         match self.database.source.knows(seq, chain) {
             Known::Fits => {}
@@ -68,9 +64,9 @@ impl Check<'_> {
     fn one_checksum(&self, found: &mut Vec<Violation>) {
         let promised = self.database.promises.iter().map(|given| (given.at, &given.promise.position));
         let restored = self.restored().map(|(restore, content)| (restore.at, &content.position));
-        let mut seen: BTreeMap<HistoryPosition, (At, &str)> = BTreeMap::new();
+        let mut seen: BTreeMap<u64, (At, &str)> = BTreeMap::new();
         for (at, position) in promised.chain(restored) {
-            let (first, checksum) = *seen.entry(history_position(position)).or_insert((at, &position.checksum));
+            let (first, checksum) = *seen.entry(position.txid).or_insert((at, &position.checksum));
             if checksum != position.checksum {
                 let what =
                     format!("txid {} has both checksum {checksum} and checksum {}", position.txid, position.checksum);
@@ -82,9 +78,9 @@ impl Check<'_> {
     /// A state always has the same last row. Later states have no fewer rows, unless the source may have lost some in
     /// between.
     fn one_content(&self, found: &mut Vec<Violation>) {
-        let mut seen: BTreeMap<HistoryPosition, (&Restore, &RestoredContent)> = BTreeMap::new();
+        let mut seen: BTreeMap<u64, (&Restore, &RestoredContent)> = BTreeMap::new();
         for (restore, content) in self.restored() {
-            let (first, before) = *seen.entry(history_position(&content.position)).or_insert((restore, content));
+            let (first, before) = *seen.entry(content.position.txid).or_insert((restore, content));
             if (before.seq, before.chain) != (content.seq, content.chain) {
                 let what = format!(
                     "txid {} ends with row {} (chain {}) from {}, but with row {} (chain {}) from {}",
@@ -103,11 +99,11 @@ impl Check<'_> {
         let places: Vec<_> = seen.into_iter().collect();
         for pair in places.windows(2) {
             let [(earlier, (first, before)), (later, (restore, content))] = pair else { continue };
-            let is_one_life = earlier.0 == later.0 && spans.iter().any(|span| span.0 <= *earlier && *later <= span.1);
+            let is_one_life = spans.iter().any(|span| span.0 <= *earlier && *later <= span.1);
             if is_one_life && content.seq < before.seq {
                 let what = format!(
                     "txid {} ends with row {}, but the later txid {} with row {}",
-                    earlier.1, before.seq, later.1, content.seq
+                    earlier, before.seq, later, content.seq
                 );
                 found.push(self.wrong(first.at.max(restore.at), what, vec![first.at.line, restore.at.line]));
             }
@@ -116,14 +112,13 @@ impl Check<'_> {
 
     /// For each life of the source, the states that certainly belong to it. The first life has no start, the current
     /// one has no end, and promises delimit the others.
-    fn spans(&self) -> Vec<(HistoryPosition, HistoryPosition)> {
+    fn spans(&self) -> Vec<(u64, u64)> {
         let now = self.database.life();
         let span = |life: u32| {
             let promised = self.database.promises.iter().filter(|given| given.life == Some(life));
-            let places: Vec<HistoryPosition> =
-                promised.map(|given| history_position(&given.promise.position)).collect();
-            let first = if life == 0 { Some((0, 0)) } else { places.iter().min().copied() };
-            let last = if life == now { Some((u64::MAX, u64::MAX)) } else { places.iter().max().copied() };
+            let places: Vec<u64> = promised.map(|given| given.txid()).collect();
+            let first = if life == 0 { Some(0) } else { places.iter().min().copied() };
+            let last = if life == now { Some(u64::MAX) } else { places.iter().max().copied() };
             first.zip(last)
         };
         (0..=now).filter_map(span).collect()

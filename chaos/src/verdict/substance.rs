@@ -3,6 +3,7 @@
 use super::facts::{Cast, Database, Facts};
 use super::machines;
 use super::outcome::{Property, Violation};
+use crate::history::Wanted;
 
 pub(super) fn check(facts: &Facts, found: &mut Vec<Violation>) {
     let mut missing = Vec::new();
@@ -55,8 +56,12 @@ fn database(facts: &Facts, cast: &Cast, name: &str) -> Option<String> {
     }
     let newest = |source: &&String| {
         let mut restores = database.restores.iter();
-        !restores
-            .any(|restore| restore.at_rest && restore.rest.is_some() && restore.is_newest && restore.source == **source)
+        !restores.any(|restore| {
+            restore.at_rest
+                && restore.rest.is_some()
+                && restore.wanted == Wanted::default()
+                && restore.source == **source
+        })
     };
     let members = facts.members();
     let unasked: Vec<&str> = members.iter().chain(&cast.destinations).filter(newest).map(String::as_str).collect();

@@ -39,13 +39,14 @@ pub(super) struct Story {
     pub(super) history: Vec<Recorded>,
     /// The chain of each row in the source.
     rows: Vec<u64>,
-    /// The last row and chain of each txid, lineage by lineage.
-    lineages: Vec<Vec<(u64, u64)>>,
-    /// The lineage and txid of each promise that must be kept.
-    promised: Vec<(u64, u64)>,
-    /// For each lineage, the last txid that all destinations have.
-    uploaded: BTreeMap<u64, u64>,
-    losses_ms: Vec<u64>,
+    /// The last row and chain of each txid.
+    states: Vec<(u64, u64)>,
+    /// The txid of each promise that must be kept.
+    promised: Vec<u64>,
+    /// The last txid that all destinations have.
+    uploaded: u64,
+    /// When each cluster was lost, and what was uploaded by then.
+    losses: Vec<(u64, u64)>,
     epoch: u64,
     syncs: u64,
     salt: u64,
@@ -66,8 +67,8 @@ pub(super) fn checksum(txid: u64) -> String {
     format!("{:016x}", txid.wrapping_mul(0x9e37_79b9_7f4a_7c15))
 }
 
-fn position(lineage: u64, txid: u64) -> Position {
-    Position { lineage, txid, checksum: checksum(txid) }
+pub(super) fn position(txid: u64) -> Position {
+    Position { txid, checksum: checksum(txid) }
 }
 
 impl Story {
@@ -75,10 +76,10 @@ impl Story {
         let mut story = Self {
             history: Vec::new(),
             rows: Vec::new(),
-            lineages: vec![vec![(0, 1)]],
+            states: vec![(0, 1)],
             promised: Vec::new(),
-            uploaded: BTreeMap::new(),
-            losses_ms: Vec::new(),
+            uploaded: 0,
+            losses: Vec::new(),
             epoch: 1,
             syncs: 0,
             salt: 0,
@@ -121,11 +122,11 @@ impl Story {
         for state in self.promised.clone() {
             self.restore("any", Some(state), true);
         }
-        for (loss, ms) in (1..).zip(self.losses_ms.clone()) {
-            self.restore_as_of(loss, ms);
+        for (ms, uploaded) in self.losses.clone() {
+            self.restore_as_of(ms, uploaded);
         }
         let (agent, database) = ("agent-app".to_owned(), DATABASE.to_owned());
-        self.now(Event::Claimed { agent, database, epoch: 1, lineage: 1, txid: 0 });
+        self.now(Event::Claimed { agent, database, epoch: 1, logged_ms: 0, txid: 0 });
         self.now(Event::Ended);
     }
 
@@ -136,7 +137,7 @@ impl Story {
                 let application = APPLICATIONS[application].to_owned();
                 let (seq, chain) = (self.rows.len() as u64 + 1, self.next_chain());
                 self.rows.push(chain);
-                self.states().push((seq, chain));
+                self.states.push((seq, chain));
                 if is_told {
                     self.now(Event::Committed { application, database, seq, chain, took_us: 300 });
                 } else {
@@ -146,13 +147,13 @@ impl Story {
             Step::Sync { all } => {
                 let receipt = if all { "all" } else { "quorum" };
                 let sync = self.ask(receipt);
-                let (lineage, txid) = self.newest();
+                let txid = self.newest();
                 let reached = if all { &DESTINATIONS[..] } else { &[] };
                 let destinations: BTreeMap<_, _> = reached.iter().map(|name| ((*name).to_owned(), txid)).collect();
-                let promise = Promise { position: position(lineage, txid), epoch: self.epoch, destinations };
-                self.promised.push((lineage, txid));
+                let promise = Promise { position: position(txid), epoch: self.epoch, destinations };
+                self.promised.push(txid);
                 if all {
-                    self.uploaded.insert(lineage, txid);
+                    self.uploaded = txid;
                 }
                 self.now(Event::SyncPromised { sync, promise });
             }
@@ -167,13 +168,13 @@ impl Story {
                 self.resume_all();
                 self.step(Step::Claim);
                 let (agent, refusal) =
-                    ("agent-0".to_owned(), Some("replace it, or make it the newest state".to_owned()));
+                    ("agent-0".to_owned(), Some("restore it, or start once with `--make-newest`".to_owned()));
                 self.now(Event::OldCopyOffered { agent, database: DATABASE.to_owned(), refusal });
             }
             Step::Claim => {
                 self.epoch += 1;
                 let last = self.last();
-                self.states().push(last);
+                self.states.push(last);
             }
             Step::Restore { promise } => {
                 let state = self.promised[promise % self.promised.len()];
@@ -184,7 +185,7 @@ impl Story {
                 self.now(Event::RestoreFailed {
                     database,
                     source: "any".into(),
-                    wanted: Wanted { txid: Some(self.promised[0].1), ..Wanted::default() },
+                    wanted: Wanted { txid: Some(self.promised[0]), ..Wanted::default() },
                     at_rest: false,
                     message: "no answer".into(),
                 });
@@ -213,10 +214,11 @@ impl Story {
             }
             Step::LoseCluster => {
                 self.now(Event::MajorityLost);
-                self.losses_ms.extend(self.history.last().map(|recorded| recorded.at_ms));
-                let uploaded = &self.uploaded;
-                self.promised.retain(|(lineage, txid)| uploaded.get(lineage).is_some_and(|last| txid <= last));
-                self.lineages.push(vec![self.last()]);
+                self.losses.extend(self.history.last().map(|recorded| (recorded.at_ms, self.uploaded)));
+                self.promised.retain(|txid| *txid <= self.uploaded);
+                // The txids that no destination has are used again.
+                self.states.truncate(self.uploaded.max(1) as usize);
+                self.states.push(self.last());
                 self.epoch = 1;
                 self.step(Step::Sync { all: false });
             }
@@ -244,38 +246,31 @@ impl Story {
         sync
     }
 
-    fn restore(&mut self, source: &str, state: Option<(u64, u64)>, at_rest: bool) {
-        let newest = self.newest();
-        let lineage = state.map(|(lineage, _)| lineage).filter(|lineage| *lineage != newest.0);
-        let wanted = Wanted { txid: state.map(|(_, txid)| txid), lineage, as_of_ms: None };
+    fn restore(&mut self, source: &str, state: Option<u64>, at_rest: bool) {
+        let (newest, wanted) = (self.newest(), Wanted { txid: state, as_of_ms: None });
         let mut content = self.content(state.unwrap_or(newest));
         content.equals_source = (at_rest && state.is_none()).then_some(true);
         self.now(Event::Restored { database: DATABASE.into(), source: source.into(), wanted, at_rest, content });
     }
 
-    /// Restores what destinations had of the database at the given loss of a cluster.
-    fn restore_as_of(&mut self, loss: u64, ms: u64) {
+    /// Restores what destinations had of the database when a cluster was lost.
+    fn restore_as_of(&mut self, ms: u64, uploaded: u64) {
         let (database, source) = (DATABASE.to_owned(), "any".to_owned());
         let wanted = Wanted { as_of_ms: Some(ms), ..Wanted::default() };
-        let last = self.uploaded.range(..=loss).next_back().map(|(lineage, txid)| self.content((*lineage, *txid)));
+        let last = (uploaded > 0).then(|| self.content(uploaded));
         self.now(match last {
             Some(content) => Event::Restored { database, source, wanted, at_rest: true, content },
             None => Event::RestoreFailed { database, source, wanted, at_rest: true, message: "too early".into() },
         });
     }
 
-    fn content(&self, (lineage, txid): (u64, u64)) -> RestoredContent {
-        let (seq, chain) = self.lineages[lineage as usize - 1][txid as usize - 1];
-        RestoredContent { position: position(lineage, txid), seq, chain, problem: None, equals_source: None }
+    fn content(&self, txid: u64) -> RestoredContent {
+        let (seq, chain) = self.states[txid as usize - 1];
+        RestoredContent { position: position(txid), seq, chain, problem: None, equals_source: None }
     }
 
-    /// The states of the newest lineage.
-    fn states(&mut self) -> &mut Vec<(u64, u64)> {
-        self.lineages.last_mut().unwrap()
-    }
-
-    fn newest(&self) -> (u64, u64) {
-        (self.lineages.len() as u64, self.lineages.last().unwrap().len() as u64)
+    fn newest(&self) -> u64 {
+        self.states.len() as u64
     }
 
     fn resume_all(&mut self) {

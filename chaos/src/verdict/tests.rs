@@ -3,9 +3,9 @@
 use proptest::prelude::*;
 
 use super::plants::{PLANTS, fail, is_asked_for_by_txid, newest};
-use super::testing::{Step, checksum, history};
+use super::testing::{Step, history, position};
 use super::{Judge, Property, Verdict};
-use crate::history::{Event, Position, Recorded, Wanted};
+use crate::history::{Event, Recorded, Wanted};
 
 fn judged(history: &[Recorded]) -> Verdict {
     let mut judge = Judge::default();
@@ -76,12 +76,13 @@ fn what_destinations_had_of_a_lost_cluster_is_owed_and_nothing_else() {
         *event = Event::RestoreFailed { database, source, wanted, at_rest: true, message: "gone".into() };
     });
     assert_eq!(lost, Some(Property::NothingLost));
-    for (lineage, txid) in [(1, 1), (2, 1)] {
+    // Too early, and with a row of the next cluster.
+    for (txid, seq) in [(1, 0), (9, 7)] {
         let mut history = history(&steps());
         let Event::Restored { content, .. } = &mut history.iter_mut().find(as_of).unwrap().event else {
             unreachable!()
         };
-        content.position = Position { lineage, txid, checksum: checksum(txid) };
+        (content.position, content.seq) = (position(txid), seq);
         let verdict = judged(&history);
         assert!(verdict.violations.iter().any(|violation| violation.what.contains("a restore to")), "{verdict}");
     }

@@ -4,17 +4,16 @@
 
 use std::collections::BTreeMap;
 
-use super::facts::{Claim, Facts, Given, history_position};
+use super::facts::{Claim, Facts, Given};
 use super::outcome::{Property, Violation};
 
 pub(super) fn check(facts: &Facts, found: &mut Vec<Violation>) {
     for (name, database) in &facts.databases {
         // Each cluster counts its own epochs.
-        for cluster in 0..=database.lineages.losses() {
-            let is_of_it = |lineage| database.lineages.cluster(lineage) == Some(cluster);
-            let promises = database.promises.iter().filter(|given| is_of_it(given.promise.position.lineage));
-            let promises: Vec<&Given> = promises.collect();
-            let claims = database.claims.iter().filter(|claim| is_of_it(claim.head.0));
+        for cluster in 0..=database.cluster() {
+            let promises: Vec<&Given> =
+                database.promises.iter().filter(|given| given.cluster == Some(cluster)).collect();
+            let claims = database.claims.iter().filter(|claim| claim.cluster == cluster);
             found.extend(older_beyond_newer(name, &promises));
             found.extend(shared_epochs(name, &promises));
             found.extend(claims.flat_map(|claim| beyond_a_claim(name, &promises, claim)));
@@ -29,28 +28,28 @@ fn older_beyond_newer(name: &str, promises: &[&Given]) -> Vec<Violation> {
     let mut epochs: BTreeMap<u64, (&Given, &Given)> = BTreeMap::new();
     for &given in promises {
         let (furthest, nearest) = epochs.entry(given.promise.epoch).or_insert((given, given));
-        let there = history_position(&given.promise.position);
-        if there > history_position(&furthest.promise.position) {
+        let there = given.txid();
+        if there > furthest.txid() {
             *furthest = given;
         }
-        if there < history_position(&nearest.promise.position) {
+        if there < nearest.txid() {
             *nearest = given;
         }
     }
     let mut found = Vec::new();
     let mut before: Option<&Given> = None;
     for (furthest, nearest) in epochs.into_values() {
-        if let Some(older) = before
-            .filter(|older| history_position(&older.promise.position) > history_position(&nearest.promise.position))
-        {
+        if let Some(older) = before.filter(|older| older.txid() > nearest.txid()) {
             let what = format!(
                 "{name}: txid {} was promised under epoch {}, but txid {} under epoch {}",
-                older.promise.position.txid, older.promise.epoch, nearest.promise.position.txid, nearest.promise.epoch
+                older.txid(),
+                older.promise.epoch,
+                nearest.txid(),
+                nearest.promise.epoch
             );
             found.push(violation(older.at.ms.max(nearest.at.ms), what, vec![older.at.line, nearest.at.line]));
         }
-        let further = before
-            .filter(|older| history_position(&older.promise.position) > history_position(&furthest.promise.position));
+        let further = before.filter(|older| older.txid() > furthest.txid());
         before = Some(further.unwrap_or(furthest));
     }
     found
@@ -59,11 +58,15 @@ fn older_beyond_newer(name: &str, promises: &[&Given]) -> Vec<Violation> {
 /// No older epoch may promise anything after the head at which a newer claim was granted.
 fn beyond_a_claim(name: &str, promises: &[&Given], claim: &Claim) -> Option<Violation> {
     let of_older = promises.iter().filter(|given| given.promise.epoch < claim.epoch);
-    let furthest = of_older.max_by_key(|given| history_position(&given.promise.position))?;
-    (history_position(&furthest.promise.position) > claim.head).then(|| {
+    let furthest = of_older.max_by_key(|given| given.txid())?;
+    (furthest.txid() > claim.head).then(|| {
         let what = format!(
             "{name}: {} was granted epoch {} at txid {}, but txid {} was promised under epoch {}",
-            claim.agent, claim.epoch, claim.head.1, furthest.promise.position.txid, furthest.promise.epoch
+            claim.agent,
+            claim.epoch,
+            claim.head,
+            furthest.txid(),
+            furthest.promise.epoch
         );
         violation(furthest.at.ms, what, vec![furthest.at.line, claim.at.line])
     })

@@ -13,7 +13,7 @@ use super::Stopper;
 use crate::history::{Event, Found, Recorder};
 use crate::journal::{self, Journal};
 use crate::net::Host;
-use crate::restoration::{self, arguments};
+use crate::restoration;
 use crate::stage::Stage;
 use crate::tool::{Source, Tool, ToolError};
 
@@ -173,9 +173,8 @@ impl HealthWatch {
 
     fn restore(&self, backup: &Backup) -> Result<Journal, String> {
         let directory = tempfile::tempdir_in(&self.scratch).map_err(|error| error.to_string())?;
-        let (output, mut source) = (directory.path().join("restored.db"), backup.source.clone());
-        source.arguments.extend(arguments(self.recorder.newest(&backup.database), &self.recorder));
-        let restored = self.tool.restore(&self.operator, &source, &output, restoration::TIMEOUT);
+        let output = directory.path().join("restored.db");
+        let restored = self.tool.restore(&self.operator, &backup.source, &output, restoration::TIMEOUT);
         restored.map_err(|error| self.failed("restore", &error))?;
         let journal = journal::inspect(&output).map_err(|error| error.to_string())?;
         if let Some(problem) = &journal.problem {

@@ -3,8 +3,10 @@
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::os::unix::process::CommandExt;
+use std::pin::pin;
 use std::process::Command;
 
+use futures::future::{Either, select};
 use rustix::fs::Mode;
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, set_parent_process_death_signal, umask, wait, waitpid,
@@ -22,6 +24,7 @@ const PASSED_ON: [Signal; 5] = [Signal::INT, Signal::QUIT, Signal::TERM, Signal:
 /// An application that runs as a child of this process. It receives this process's signals, except SIGHUP, and a
 /// SIGTERM if this process dies.
 pub struct Application {
+    pid: Pid,
     ended: oneshot::Receiver<io::Result<u8>>,
     _signals: Vec<OwnedTask>,
 }
@@ -46,16 +49,23 @@ impl Application {
         })?;
         let pid = pid.await.map_err(io::Error::other)??;
         let signals = PASSED_ON.into_iter().map(|signal| spawn_owned(pass_on(signal, pid))).collect();
-        Ok(Self { ended, _signals: signals })
+        Ok(Self { pid, ended, _signals: signals })
     }
 
     /// Waits until the application ends. Returns its exit code, or 128 plus the number of the signal that killed it, as
-    /// shells do.
+    /// shells do. If `stop` completes before, the application gets a SIGTERM.
     ///
     /// # Errors
     /// Waiting for it failed.
-    pub async fn ended(self) -> io::Result<u8> {
-        self.ended.await.map_err(io::Error::other)?
+    pub async fn ended(mut self, stop: impl Future<Output = ()>) -> io::Result<u8> {
+        let ended = match select(&mut self.ended, pin!(stop)).await {
+            Either::Left((ended, _)) => ended,
+            Either::Right(((), ended)) => {
+                let _ = kill_process(self.pid, Signal::TERM);
+                ended.await
+            }
+        };
+        ended.map_err(io::Error::other)?
     }
 }
 

@@ -36,6 +36,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use seawall_host::time::UnixMillis;
+use seawall_proto::database_name::DatabaseName;
 
 pub use config::{
     DestinationConfig, InvalidDestination, open, open_to_read, open_url, process_environment, resolve_file_url,
@@ -64,7 +65,7 @@ pub enum Creation {
 /// An object in a listing.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListedObject {
-    /// The name below the destination's root, such as `app/@1/0/….seg`.
+    /// The name below the destination's root, such as `app/@0/….seg`.
     pub name: String,
     /// Its length in bytes.
     pub size: u64,
@@ -170,6 +171,10 @@ pub trait Destination: Send + Sync + 'static {
     fn mark_used(&self) {}
     /// The encryption of new objects, if there is any. Whoever creates them cannot read them back.
     fn encryption(&self) -> Option<&EncryptedDestination> {
+        None
+    }
+    /// The newest key of the names of `database`, if its objects are encrypted and a listing has found that.
+    fn name_key(&self, _database: &DatabaseName) -> Option<NameKey> {
         None
     }
     /// The same place with its objects as they are stored, if this one decrypts them or their names.

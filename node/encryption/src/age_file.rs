@@ -126,7 +126,7 @@ impl Sealer {
 /// An object whose header was read. It decrypts the content.
 pub struct Opened {
     payload: Payload,
-    /// The name key of the lineage.
+    /// The name key of the database.
     pub names: NameKey,
 }
 

@@ -1,5 +1,5 @@
 //! The beginning of an encrypted object: an age header of constant length, which also carries the name key of the
-//! lineage.
+//! database.
 //!
 //! The `age` crate writes headers of random length. With those, the size of the content could not be computed from a
 //! listing.
@@ -60,7 +60,7 @@ pub(crate) fn write(
         let (stanzas, _labels) = recipient.wrap_file_key(&wrapped)?;
         stanzas.iter().for_each(|stanza| push(&mut text, stanza));
     }
-    // Objects outside of lineages have no name key; zeros keep their headers the same length.
+    // Objects outside of databases have no name key; zeros keep their headers the same length.
     let names = aead_encrypt(&hkdf(&[], NAMES_LABEL, file_key), &names.unwrap_or(NameKey([0; 16])).0);
     let mut stanza = Stanza { tag: NAMES.to_owned(), args: vec![String::new()], body: names };
     let mut rest = String::new();

@@ -5,7 +5,7 @@ use std::fmt;
 use aes::Aes128;
 use aes::cipher::{BlockCipherDecrypt, BlockCipherEncrypt, KeyInit};
 
-/// Encrypts the checksums in the object names of a lineage, and of those that continue it. Otherwise anyone who guesses
+/// Encrypts the checksums in the object names of a database. Otherwise anyone who guesses
 /// a database's content could confirm the guess from the names alone.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct NameKey(pub [u8; 16]);

@@ -5,9 +5,8 @@ use std::path::Path;
 
 use libfuzzer_sys::fuzz_target;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::handover::Handover;
 use seawall_proto::hash_list::HashListName;
-use seawall_proto::object_name::{ObjectName, lineage_of_origin, number_of_record, origin_name, record_name};
+use seawall_proto::object_name::{ObjectName, number_of_record, record_name};
 
 fuzz_target!(|text: &str| {
     if let Ok(name) = text.parse::<ObjectName>() {
@@ -15,12 +14,6 @@ fuzz_target!(|text: &str| {
     }
     if let Ok(name) = text.parse::<HashListName>() {
         assert_eq!(name.to_string(), text);
-    }
-    if let Ok(name) = text.parse::<Handover>() {
-        assert_eq!(name.to_string(), text);
-    }
-    if let Some(lineage) = lineage_of_origin(text) {
-        assert_eq!(origin_name(lineage), text);
     }
     if let Some(number) = number_of_record(text) {
         assert_eq!(record_name(number), text);

@@ -36,7 +36,7 @@ fn decode(bytes: &Bytes) {
         while let Ok(Some(event)) = decoder.next() {
             match event {
                 SegmentEvent::Header(header) => {
-                    let state = proof.insert(StateProof::<Checksum>::empty(header.lineage));
+                    let state = proof.insert(StateProof::<Checksum>::empty());
                     if state.begin(&header).is_err() {
                         return;
                     }

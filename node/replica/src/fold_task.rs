@@ -14,7 +14,7 @@ use seawall_host::process;
 use seawall_host::task::{self, OwnedTask};
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Incarnation, Position, Txid};
 use tokio::sync::oneshot;
 
 use crate::consensus::{Changes, LogPin, Replica};
@@ -189,9 +189,13 @@ impl Following {
     async fn maintain(&mut self, name: &DatabaseName, idle: Duration) -> Result<Option<Instant>, ImageError> {
         self.remove_images(name).await?;
         let Some(view) = self.replica.database(name) else { return Ok(None) };
-        let (lineage, head) = (Lineage(view.head.lineage), Txid(view.head.txid));
-        if self.databases.get(name).is_none_or(|followed| followed.image.lineage() != lineage && !followed.is_busy) {
-            let image = self.images.get_or_create(name, lineage).await;
+        let (incarnation, head) = (Incarnation(view.head.incarnation), Txid(view.head.txid));
+        if self
+            .databases
+            .get(name)
+            .is_none_or(|followed| followed.image.incarnation() != incarnation && !followed.is_busy)
+        {
+            let image = self.images.get_or_create(name, incarnation).await;
             let backoff = Backoff::new(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
             let followed = Followed { image, pin: None, used: Instant::now(), is_busy: false, backoff, retry_at: None };
             self.databases.insert(name.clone(), followed);
@@ -232,17 +236,17 @@ impl Following {
 
     /// Deletes the images of removed databases with this name, once nobody works on them.
     async fn remove_images(&mut self, name: &DatabaseName) -> Result<(), ImageError> {
-        for lineage in self.replica.removed_lineages(name) {
+        for incarnation in self.replica.removed_incarnations(name) {
             if mutant("removed-image-kept") {
                 break;
             }
-            if self.databases.get(name).is_some_and(|followed| followed.image.lineage() == lineage) {
+            if self.databases.get(name).is_some_and(|followed| followed.image.incarnation() == incarnation) {
                 if self.databases[name].is_busy {
                     continue;
                 }
                 self.databases.remove(name);
             }
-            self.images.remove(name, lineage).await?;
+            self.images.remove(name, incarnation).await?;
         }
         Ok(())
     }
@@ -327,7 +331,7 @@ impl Work {
         }
         drop(pin);
         if self.image.status().durable > Txid::NONE {
-            self.remove_older_lineages().await?;
+            self.remove_older_incarnations().await?;
         }
         Ok(())
     }
@@ -335,10 +339,10 @@ impl Work {
     /// Folds the segments that exist now. Later ones have to wait for the next call: with a writer that never pauses,
     /// this would never end, and the image would get no maintenance.
     async fn fold_all(&self, interval: Duration) -> Result<(), ImageError> {
-        let (database, lineage) = (self.image.database(), self.image.lineage());
+        let (database, incarnation) = (self.image.database(), self.image.incarnation());
         loop {
             let folded = self.image.status().position.txid;
-            let records = self.replica.segments(database, lineage, folded, SEGMENTS_AT_ONCE);
+            let records = self.replica.segments(database, incarnation, folded, SEGMENTS_AT_ONCE);
             let Some(first) = records.first() else { return Ok(()) };
             if first.first > folded.next() {
                 return Err(ImageError::LogGone { image: self.name(), folded, until: Txid(first.first.0 - 1) });
@@ -366,12 +370,11 @@ impl Work {
             Some(index) => self.replica.sync_committed(*index).await,
             None => Ok(()),
         };
-        let image = || format!("{}@{}", self.image.database(), self.image.lineage());
-        synced.map_err(|source| ImageError::Io { image: image(), source })
+        synced.map_err(|source| ImageError::Io { image: self.name(), source })
     }
 
     async fn fold(&self, record: SegmentRecord) -> Result<(), ImageError> {
-        let after = Position { lineage: record.lineage, txid: record.last, checksum: record.checksum_after };
+        let after = Position { txid: record.last, checksum: record.checksum_after };
         let status = self.image.fold(segment(&self.replica, &self.image, record)).await?;
         if status.position == after {
             return Ok(());
@@ -383,7 +386,7 @@ impl Work {
     /// Replaces a quarantined image: with an empty one if the log still has everything, otherwise with another node's.
     async fn rebuild(&self, reason: &str) -> Result<Option<LogPin>, ImageError> {
         let first =
-            self.replica.segments(self.image.database(), self.image.lineage(), Txid::NONE, 1).into_iter().next();
+            self.replica.segments(self.image.database(), self.image.incarnation(), Txid::NONE, 1).into_iter().next();
         let is_whole = match first {
             Some(record) if record.first == Txid::NONE.next() => {
                 segment(&self.replica, &self.image, record).next().await.is_some_and(|piece| piece.is_ok())
@@ -405,26 +408,26 @@ impl Work {
     /// Fetches another node's image, which reaches at least `until` and can be continued with this node's log. The
     /// returned pin keeps that log.
     async fn fetch(&self, reason: &str, until: Txid) -> Result<LogPin, ImageError> {
-        let (database, lineage) = (self.image.database(), self.image.lineage());
+        let (database, incarnation) = (self.image.database(), self.image.incarnation());
         let pin = self.replica.pin(database, "image", Txid::NONE.next());
-        let txid = self.replica.held_after(database, lineage).max(until).max(Txid::NONE.next());
-        let fetched = self.replica.fetch_image(RequiredState { database: database.clone(), lineage, txid }).await;
+        let txid = self.replica.held_after(database, incarnation).max(until).max(Txid::NONE.next());
+        let fetched = self.replica.fetch_image(RequiredState { database: database.clone(), incarnation, txid }).await;
         fetched.map_err(|error| ImageError::Lost { reason: reason.to_owned(), cause: error.to_string() })?;
         sometimes("image taken from a peer in place of an unusable one");
-        tracing::info!(%database, %lineage, "replaced an unusable image with another node's");
+        tracing::info!(%database, %incarnation, "replaced an unusable image with another node's");
         Ok(pin)
     }
 
     fn name(&self) -> String {
-        format!("{}@{}", self.image.database(), self.image.lineage())
+        self.image.database().to_string()
     }
 
-    async fn remove_older_lineages(&self) -> Result<(), ImageError> {
-        let (database, newest) = (self.image.database(), self.image.lineage());
-        for lineage in self.images.lineages(database).into_iter().filter(|lineage| *lineage < newest) {
+    async fn remove_older_incarnations(&self) -> Result<(), ImageError> {
+        let (database, newest) = (self.image.database(), self.image.incarnation());
+        for incarnation in self.images.incarnations(database).into_iter().filter(|incarnation| *incarnation < newest) {
             // A removal holds a lock that the folder may wait for, and it polls no worker while it waits.
             let (images, database) = (self.images.clone(), database.clone());
-            let removed = task::spawn(async move { images.remove(&database, lineage).await }).await;
+            let removed = task::spawn(async move { images.remove(&database, incarnation).await }).await;
             removed.map_err(|error| ImageError::Io { image: self.name(), source: io::Error::other(error) })??;
         }
         Ok(())
@@ -442,7 +445,7 @@ fn fatal_message(error: &ImageError) -> String {
 
 /// The bytes of a segment from this node's log, a few parts at a time.
 fn segment(replica: &Replica, image: &Image, record: SegmentRecord) -> BoxStream<'static, Result<Bytes, ImageError>> {
-    let name = format!("{}@{}", image.database(), image.lineage());
+    let name = image.database().to_string();
     let (folded, until) = (Txid(record.first.0.saturating_sub(1)), record.last);
     let pieces: Vec<SegmentRecord> = record
         .entries

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use seawall_host::task;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 
 use crate::consensus::Replica;
 use crate::store::image::ImageStore;
@@ -27,15 +27,15 @@ pub async fn find_lost_image(replica: &Replica, images: &ImageStore) -> Option<S
 
 fn loss(replica: &Replica, images: &ImageStore, database: &DatabaseName) -> Option<String> {
     let head = replica.database(database)?.head;
-    let (lineage, head) = (Lineage(head.lineage), Txid(head.txid));
-    let (folded, quarantined) = match images.get(database, lineage).map(|image| image.status()) {
+    let (incarnation, head) = (Incarnation(head.incarnation), Txid(head.txid));
+    let (folded, quarantined) = match images.get(database, incarnation).map(|image| image.status()) {
         Some(status) if status.quarantined.is_some() => (Txid::NONE, status.quarantined),
         status => (status.map_or(Txid::NONE, |status| status.position.txid), None),
     };
     if folded > head {
         return Some(format!("the log of `{database}` ends at txid {head}, but once had txid {folded}"));
     }
-    if folded == head || folded >= replica.held_after(database, lineage) {
+    if folded == head || folded >= replica.held_after(database, incarnation) {
         return None;
     }
     Some(match quarantined {

@@ -2,6 +2,7 @@
 //! [`verification`]), whether the databases are safe ([`health`]), its interfaces ([`service`], [`http`]), and who may
 //! use them ([`security`]).
 
+pub mod backup;
 pub mod config;
 mod failures;
 pub mod fanout;

@@ -11,10 +11,9 @@ use seawall_host::net::{self, Address, ServeOptions, Server};
 use seawall_host::task::{OwnedTask, spawn_owned};
 use seawall_host::{disk, time};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
-use seawall_replica::consensus::Replica;
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_replica::consensus::{
-    ConfiguredNode, Consensus, ConsensusOptions, RaftInspection, ReleasedLog, StartError,
+    ConfiguredNode, Consensus, ConsensusOptions, RaftInspection, ReleasedLog, Replica, StartError,
 };
 use seawall_replica::fold_task::FoldTask;
 use seawall_replica::lost_image::find_lost_image;
@@ -26,7 +25,7 @@ use seawall_replica::store::log::{LogOptions, OpenLogError, PinView};
 use tonic::service::Routes;
 
 use crate::config::{NodeConfig, Takeover};
-use crate::fanout::{Destinations, Fanout, FanoutOptions, Successor, place_of};
+use crate::fanout::{Destinations, Fanout, FanoutOptions, Successor};
 use crate::gauges::Gauges;
 use crate::http::{self, Endpoints, MakePages, Metrics, RecentHealth};
 use crate::readiness::ReplicaReadiness;
@@ -219,9 +218,7 @@ impl Node {
         };
         let mut sizes = sizes.within(budget);
         sizes.fanout.takeover = config.takeover.unwrap_or(Takeover::default_for(config.members.len()));
-        if is_single_machine {
-            sizes.fanout.place = place_of(&config.data_dir).await;
-        }
+        sizes.fanout.is_single_machine = is_single_machine;
         let members = config.members.iter();
         let members = members.map(|member| ConfiguredNode { id: member.id, address: member.address.to_string() });
         let options = ConsensusOptions {
@@ -265,7 +262,7 @@ impl Node {
         let uploads = fanout.handle();
         let destinations = uploads.destinations().clone();
         let verifier = Verifier::start(
-            destinations.clone(),
+            &fanout.handle(),
             replica.clone(),
             images.clone(),
             Arc::new(move |database, destination| uploads.request_snapshot(database, destination)),
@@ -400,19 +397,20 @@ impl Node {
     /// which a destination still lacks something, or has it only behind another machine's takeover; none if this node
     /// was removed from the cluster.
     pub async fn upload_everything(&self, limit: Duration) -> Vec<DatabaseName> {
-        let (fanout, deadline) = (self.fanout.handle(), time::Instant::now() + limit);
+        let (fanout, began) = (self.fanout.handle(), time::Instant::now());
+        let deadline = began + limit;
         // What other machines commit from now on is not waited for.
         let heads = self.replica.databases().into_iter().filter_map(|name| {
             let head = self.replica.database(&name)?.head;
-            Some((name, Lineage(head.lineage), Txid(head.txid)))
+            Some((name, Incarnation(head.incarnation), Txid(head.txid)))
         });
         let (mut behind, mut seen) = (heads.collect::<Vec<_>>(), 0);
         let destinations = fanout.destinations().names();
         loop {
             let fenced_off = fanout.fence_changed();
-            behind.retain(|(name, lineage, txid)| {
+            behind.retain(|(name, incarnation, txid)| {
                 let Some(view) = self.replica.database(name) else { return false };
-                let is_behind = !receipt(Some(&view), *lineage, *txid, &destinations, |_| None).reached;
+                let is_behind = !receipt(Some(&view), *incarnation, *txid, &destinations, |_| None).reached;
                 if is_behind {
                     fanout.close_window(name, *txid, &destinations);
                 }
@@ -422,7 +420,7 @@ impl Node {
             if self.replica.was_removed() {
                 return Vec::new();
             }
-            if behind.iter().all(|(name, _, txid)| fanout.is_handed_over(name, *txid)) {
+            if behind.iter().all(|(name, _, txid)| fanout.is_taken_over(name, *txid, began)) {
                 break;
             }
             match time::timeout_at(deadline, select(pin!(self.replica.changed(seen)), pin!(fenced_off))).await {
@@ -432,6 +430,20 @@ impl Node {
             }
         }
         behind.into_iter().map(|(name, ..)| name).collect()
+    }
+
+    /// Completes when this node leads, and finds that another generation has one of its databases at a destination.
+    /// Returns who that is, and what to do.
+    pub async fn fenced(&self) -> String {
+        let (fanout, began) = (self.fanout.handle(), time::Instant::now());
+        loop {
+            let changed = fanout.fence_changed();
+            let mut fences = self.replica.databases().into_iter().flat_map(|name| fanout.fenced_at(&name));
+            if let Some((_, fenced)) = fences.find(|(_, fenced)| fenced.seen >= began) {
+                return fenced.message;
+            }
+            changed.await;
+        }
     }
 
     /// Why uploads of a database do not succeed, if this node leads and knows a reason.

@@ -4,10 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use seawall_agent::BackupAccess;
+use seawall_agent::ClaimOptions;
 use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig, Databases, Placement, Search};
 use seawall_host::net::Server;
 use seawall_host::process;
-use seawall_proto::database_name::DatabaseName;
 use seawall_server::http::Metrics;
 use seawall_server::security::check_client;
 
@@ -43,10 +44,10 @@ impl AgentArgs {
             return print_checked(&self.config, config, check).await;
         }
         let config = config?;
-        self.claim.check(&config)?;
         // Listen from the start, or SIGHUP would end the program.
         let hang_ups = process::hang_ups();
-        let mut agent = RunningAgent::start(config.clone(), &self.claim, Placement::Apart, false).await?;
+        let claims = self.claim.options(BackupAccess::default());
+        let mut agent = RunningAgent::start(config.clone(), claims, Placement::Apart).await?;
         let reload = async || {
             let new = config::AgentConfig::load(&self.config, &process_environment).await?;
             let client = Client::open(&new.client).await?;
@@ -69,17 +70,15 @@ pub(super) struct RunningAgent {
 }
 
 impl RunningAgent {
-    /// Starts the agent of this process, which `has_application` if it also starts that.
+    /// Starts the agent of this process.
     pub(super) async fn start(
         config: config::AgentConfig,
-        ClaimArgs { take_over, new_lineage }: &ClaimArgs,
+        claims: ClaimOptions,
         placement: Placement,
-        has_application: bool,
     ) -> Result<Self, CommandError> {
-        let is_forced = *take_over;
         // Nobody else can ship to a single machine: an agent that it still knows is the previous one, which has died.
-        let take_over = *take_over || placement == Placement::SingleMachine;
-        let (databases, searches) = databases_of(&config, take_over, new_lineage);
+        let take_over = claims.is_forced || placement == Placement::SingleMachine;
+        let (databases, searches) = databases_of(&config, take_over);
         let client = Client::open(&config.client).await?;
         let failure = |error: &dyn std::fmt::Display| CommandError::failure(error.to_string());
         // Installed before there is anything to count.
@@ -93,8 +92,7 @@ impl RunningAgent {
             sizes: AgentSizes { wal_bytes: config.wal_limit, ..AgentSizes::default() },
             credentials: client.credentials(),
             placement,
-            trusts_restores: has_application,
-            is_forced,
+            claims,
         });
         let agent = agent.await.map_err(|error| failure(&error))?;
         let http = match http {
@@ -113,8 +111,7 @@ impl RunningAgent {
 
     /// Ships the databases of another configuration from now on, and no others.
     pub(super) async fn follow(&self, config: &config::AgentConfig) -> Result<(), CommandError> {
-        // A new lineage was only meant for the start.
-        let (databases, searches) = databases_of(config, self.take_over, &[]);
+        let (databases, searches) = databases_of(config, self.take_over);
         let followed = self.agent.follow(databases, searches, DRAIN_TIMEOUT).await;
         followed.map_err(|error| CommandError::usage(error.to_string()))
     }
@@ -129,20 +126,15 @@ impl RunningAgent {
 }
 
 /// The databases that a configuration lists, and the searches for others.
-fn databases_of(
-    config: &config::AgentConfig,
-    take_over: bool,
-    new_lineage: &[DatabaseName],
-) -> (Vec<DatabaseConfig>, Vec<Search>) {
+fn databases_of(config: &config::AgentConfig, take_over: bool) -> (Vec<DatabaseConfig>, Vec<Search>) {
     let databases = config.databases.iter().cloned().map(|database| DatabaseConfig {
         take_over,
-        new_lineage: new_lineage.contains(&database.name),
         path: database.path,
         name: database.name,
     });
     let mut searches = config.searches.clone();
     for search in &mut searches {
-        (search.take_over, search.new_lineage) = (take_over, new_lineage.iter().cloned().collect());
+        search.take_over = take_over;
     }
     (databases.collect(), searches)
 }

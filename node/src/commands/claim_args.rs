@@ -1,27 +1,24 @@
 //! What an agent insists on, although the cluster would refuse it.
 
 use clap::Args;
-use seawall_proto::database_name::DatabaseName;
-
-use super::error::CommandError;
-use crate::config::AgentConfig;
+use seawall_agent::{BackupAccess, ClaimOptions};
+use seawall_history::GenerationId;
 
 #[derive(Args, Default)]
 pub(super) struct ClaimArgs {
     /// Take over databases that another agent is still shipping, or that another cluster with `takeover: manual` writes
     /// to the destinations. The other one gets no more receipts.
     #[arg(long)]
-    pub(super) take_over: bool,
-    /// Make this machine's copy of a database the newest state, although the cluster follows another copy. Earlier
-    /// states can still be restored. Can be given several times.
-    #[arg(long, value_name = "DATABASE")]
-    pub(super) new_lineage: Vec<DatabaseName>,
+    take_over: bool,
+    /// Make this machine's files the newest state, although they do not continue that of GENERATION. A refusal names it.
+    /// Earlier states can still be restored. Can be given several times.
+    #[arg(long, value_name = "GENERATION")]
+    make_newest: Vec<GenerationId>,
 }
 
 impl ClaimArgs {
-    /// Refuses names that no database in `config` can have.
-    pub(super) fn check(&self, config: &AgentConfig) -> Result<(), CommandError> {
-        let Some(name) = self.new_lineage.iter().find(|name| !config.may_have(name)) else { return Ok(()) };
-        Err(CommandError::usage(format!("--new-lineage {name}: no database with this name is configured")))
+    /// The agent's options, before anything is restored.
+    pub(super) fn options(self, access: BackupAccess) -> ClaimOptions {
+        ClaimOptions { is_forced: self.take_over, make_newest: self.make_newest, access, ..ClaimOptions::default() }
     }
 }

@@ -1,4 +1,4 @@
-//! Asks a cluster for its status.
+//! Which cluster a command calls, and how its status is printed.
 
 use std::path::Path;
 use std::time::Duration;
@@ -6,23 +6,16 @@ use std::time::Duration;
 use clap::Args;
 use futures::TryStreamExt;
 use schemars::JsonSchema;
+use seawall_history::GenerationId;
 use seawall_host::disk;
 use seawall_host::net::{Address, Channel, ChannelOptions};
 use seawall_host::time::{self, UnixMillis};
-use seawall_proto::MAX_MESSAGE_BYTES;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::Lineage;
-use seawall_proto::v1::cluster_client::ClusterClient;
 use seawall_proto::v1::restore_client::RestoreClient;
-use seawall_proto::v1::{
-    DatabaseStatus, DestinationStatus, GetStatusRequest, GetStatusResponse, ListBackupsRequest, NodeStatus,
-    VerificationResult,
-};
-use seawall_server::health::whole_status;
+use seawall_proto::v1::{DatabaseStatus, DestinationStatus, ListBackupsRequest, NodeStatus, VerificationResult};
 use seawall_server::restore::show_time;
 use serde::Serialize;
-use tonic::{Code, Response, Status};
 
 use super::agent_view::AgentView;
 use super::beside::find_socket;
@@ -32,9 +25,7 @@ use super::holdings_view::HoldingsView;
 use super::run::DEFAULT_CONFIG;
 use crate::config::{NODE_SOCKET, RunConfig, machine, process_environment};
 
-/// How long a node may take to answer; it waits for its peers in that time.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same, if it lists its destinations.
+/// How long a node may take to list its destinations.
 const BACKUPS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The variable with nodes, separated by commas, for all commands.
@@ -91,47 +82,6 @@ impl ClusterArgs {
     }
 }
 
-/// The status of a cluster from the first of these nodes that answers.
-pub(super) async fn status_of(nodes: &[Address], options: &ChannelOptions) -> Result<GetStatusResponse, CommandError> {
-    let mut failures = Vec::new();
-    for address in nodes {
-        match status_at(address, options).await {
-            Ok(status) => return Ok(with_databases(status, options).await),
-            Err(cause) => failures.push((address, cause)),
-        }
-    }
-    Err(CommandError::failure(no_status(&failures)))
-}
-
-async fn status_at(address: &Address, options: &ChannelOptions) -> Result<GetStatusResponse, Status> {
-    let channel = Channel::new(address, options.clone());
-    let client = ClusterClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-    let ask = |from| {
-        let mut client = client.clone();
-        async move {
-            let request = GetStatusRequest { local_only: false, from };
-            match time::timeout(ANSWER_TIMEOUT, client.get_status(request)).await {
-                Ok(answer) => answer.map(Response::into_inner),
-                Err(_) => Err(Status::deadline_exceeded(format!("no answer within {ANSWER_TIMEOUT:?}"))),
-            }
-        }
-    };
-    whole_status(ask).await
-}
-
-/// A node that is still to be added has no databases, and members do not tell it theirs. So if `status` may come from
-/// such a node, this takes them from the node that is furthest.
-async fn with_databases(status: GetStatusResponse, options: &ChannelOptions) -> GetStatusResponse {
-    let is_doubtful =
-        status.databases.is_empty() && status.nodes.iter().any(|node| node.reachable && node.applied == 0);
-    let furthest = status.nodes.iter().filter(|node| is_doubtful && node.applied > 0).max_by_key(|node| node.applied);
-    let Some(address) = furthest.and_then(|node| node.address.parse().ok()) else { return status };
-    match status_at(&address, options).await {
-        Ok(GetStatusResponse { databases, .. }) => GetStatusResponse { databases, ..status },
-        Err(_) => status,
-    }
-}
-
 /// The databases that only the cluster's destinations have, and why there may be more, from the first node that answers.
 pub(super) async fn backups_of(nodes: &[Address], options: &ChannelOptions) -> (Vec<DatabaseName>, Vec<String>) {
     let mut failures = Vec::new();
@@ -154,18 +104,6 @@ pub(super) async fn backups_of(nodes: &[Address], options: &ChannelOptions) -> (
         }
     }
     (Vec::new(), failures)
-}
-
-/// Why none of these nodes has given its status, and what to do.
-fn no_status(failures: &[(&Address, Status)]) -> String {
-    let causes: Vec<String> =
-        failures.iter().map(|(address, cause)| format!("{address}: {}", cause.message())).collect();
-    let causes = causes.join("; ");
-    if failures.iter().any(|(_, cause)| matches!(cause.code(), Code::Unauthenticated | Code::PermissionDenied)) {
-        format!("access is denied ({causes}): check your credentials")
-    } else {
-        format!("no node answers ({causes}): check the addresses, and that a node is running")
-    }
 }
 
 /// A node, as printed.
@@ -209,7 +147,8 @@ impl From<NodeStatus> for NodeView {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct DatabaseView {
     pub(super) name: String,
-    pub(super) lineage: String,
+    /// The generation that committed the newest transaction; `None` if there is none.
+    pub(super) generation: Option<String>,
     pub(super) epoch: u64,
     pub(super) txid: u64,
     pub(super) checksum: String,
@@ -227,7 +166,7 @@ impl From<DatabaseStatus> for DatabaseView {
         Self {
             agent: AgentView::new(&database.agent, database.agent_status),
             name: database.name,
-            lineage: Lineage(head.lineage).to_string(),
+            generation: (database.generation != 0).then(|| GenerationId(database.generation).to_string()),
             epoch: database.epoch,
             txid: head.txid,
             checksum: Checksum(head.checksum).to_string(),
@@ -248,7 +187,7 @@ pub(super) struct DestinationView {
     pub(super) lag_seconds: f64,
     /// All that the application had committed this long ago is there; `None` without evidence.
     pub(super) proven_seconds_ago: Option<f64>,
-    /// The first and the last moment that can be restored from there. `seawall history` also shows earlier lineages.
+    /// The first and the last moment that can be restored from there. `seawall history` shows what lies between.
     pub(super) restorable_from: Option<String>,
     pub(super) restorable_to: Option<String>,
     pub(super) last_error: Option<String>,
@@ -327,10 +266,11 @@ pub(super) fn table(rows: &[Vec<String>]) -> Vec<String> {
 
 /// The rows of a table of databases.
 pub(super) fn database_rows(databases: &[DatabaseView]) -> Vec<Vec<String>> {
-    let heading = ["DATABASE", "LINEAGE", "EPOCH", "TXID", "CHECKSUM", "NEWEST COMMIT", "WAL", "AGENT"];
+    let heading = ["DATABASE", "GENERATION", "EPOCH", "TXID", "CHECKSUM", "NEWEST COMMIT", "WAL", "AGENT"];
     let rows = databases.iter().map(|database| {
-        let time = database.time.clone().unwrap_or_else(|| "-".to_owned());
-        let mut row = vec![database.name.clone(), database.lineage.clone()];
+        let [generation, time] =
+            [&database.generation, &database.time].map(|it| it.as_deref().unwrap_or("-").to_owned());
+        let mut row = vec![database.name.clone(), generation];
         row.extend([database.epoch, database.txid].map(|number| number.to_string()));
         row.extend([database.checksum.clone(), time, database.agent.wal_cell(), database.agent.cell()]);
         row
@@ -341,17 +281,6 @@ pub(super) fn database_rows(databases: &[DatabaseView]) -> Vec<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_node_that_denies_access_has_answered() {
-        let node: Address = "a:1".parse().unwrap();
-        let (down, denies) = ((&node, Status::unavailable("down")), (&node, Status::unauthenticated("unknown token")));
-        assert!(no_status(std::slice::from_ref(&down)).starts_with("no node answers (a:1: down)"));
-        assert_eq!(
-            no_status(&[down, denies]),
-            "access is denied (a:1: down; a:1: unknown token): check your credentials"
-        );
-    }
 
     #[test]
     fn a_node_has_the_port_of_machines_unless_it_names_one() {

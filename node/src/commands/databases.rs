@@ -12,16 +12,17 @@ use clap::{Args, Subcommand};
 use indicatif::BinaryBytes;
 use schemars::JsonSchema;
 use seawall_destination::Destination;
-use seawall_proto::database_name::DatabaseName;
 use seawall_proto::v1::DatabaseStatus;
-use seawall_server::restore::{LocationUrl, NewestState, Stored, find_databases, newest_states, show_time};
+use seawall_server::restore::{LocationUrl, NewestState, find_databases, newest_states, show_time};
 use serde::Serialize;
 
-use super::cluster_call::{ClusterArgs, DatabaseView, status_of, table};
+use super::cluster_call::{ClusterArgs, DatabaseView, table};
 use super::destination_args::DestinationArgs;
 use super::error::CommandError;
-use super::restore_sources::{BackupLocation, configured, nothing_at};
+use super::restore_sources::{configured, nothing_at, open_location};
 use super::{print, print_json};
+use crate::cluster_status::status_of;
+use crate::location::BackupLocation;
 
 /// List the databases of a cluster or destination, with their sizes and the times of their newest commits.
 #[derive(Args)]
@@ -60,7 +61,7 @@ impl DatabasesArgs {
         let (client, mut locations) = (&self.cluster.client, Vec::new());
         for text in &self.urls {
             let url: LocationUrl = text.parse().map_err(|error| CommandError::usage(format!("{error}")))?;
-            locations.push(BackupLocation::open(&url, false, client, &self.destinations).await?);
+            locations.push(open_location(&url, false, client, &self.destinations).await?);
         }
         if let Some(file) = &self.config {
             locations.extend(configured(file, false, client, self.destinations.identities().await?).await?);
@@ -99,9 +100,12 @@ impl DatabasesArgs {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct StoredView {
     name: String,
-    lineage: String,
-    txid: u64,
-    checksum: String,
+    /// The generation that committed the newest transaction; `None` if there is none, or if that could not be read.
+    generation: Option<String>,
+    /// The newest transaction; `None` if that could not be read.
+    txid: Option<u64>,
+    /// The checksum of the database after it; `None` if that could not be read.
+    checksum: Option<String>,
     /// When the newest transaction was committed; `None` if that could not be read.
     time: Option<String>,
     /// The size of the database then.
@@ -110,7 +114,7 @@ pub(super) struct StoredView {
     stored_bytes: Option<u64>,
     /// Where they are.
     source: String,
-    /// Why time and size are unknown.
+    /// Why some of this could not be read.
     problem: Option<String>,
 }
 
@@ -126,45 +130,48 @@ async fn list(location: &BackupLocation) -> Result<Vec<StoredView>, String> {
 
 fn of_cluster(database: DatabaseStatus, source: String) -> StoredView {
     let size_bytes = database.head.as_ref().map(|head| u64::from(head.page_size) * u64::from(head.page_count));
-    let DatabaseView { name, lineage, txid, checksum, time, .. } = database.into();
-    StoredView { name, lineage, txid, checksum, time, size_bytes, stored_bytes: None, source, problem: None }
+    let DatabaseView { name, generation, txid, checksum, time, .. } = database.into();
+    let (txid, checksum) = (Some(txid), Some(checksum));
+    StoredView { name, generation, txid, checksum, time, size_bytes, stored_bytes: None, source, problem: None }
 }
 
+/// Leaves out databases that were removed, even if some of their objects are still there.
 async fn of_destination(destination: &Arc<dyn Destination>) -> Result<Vec<StoredView>, String> {
     let mut found = BTreeMap::new();
     find_databases(&**destination, &mut found).await.map_err(|error| error.to_string())?;
-    let states = newest_states(destination, &mut found).await;
-    let view = |((name, stored), state): ((DatabaseName, Stored), Result<NewestState, String>)| {
-        if let Some(fork) = stored.fork() {
-            eprintln!("seawall: {name}: {fork}");
-        }
-        let (state, problem) = match state {
-            Ok(state) => (Some(state), None),
-            Err(problem) => (None, Some(problem)),
+    let states = newest_states(destination, found.keys().cloned().collect()).await;
+    if let Some(Err(error)) = states.first().filter(|_| states.iter().all(Result::is_err)) {
+        return Err(error.to_string());
+    }
+    let views = found.into_iter().zip(states).filter_map(|((name, stored), newest)| {
+        let (state, commit) = match newest.transpose()? {
+            Ok(NewestState { state, commit, .. }) => (Some(state), commit),
+            Err(error) => (None, Err(error.to_string())),
         };
-        StoredView {
+        Some(StoredView {
             name: name.to_string(),
-            lineage: stored.newest.lineage.to_string(),
-            txid: stored.newest.last.0,
-            checksum: stored.newest.checksum_after.to_string(),
-            time: state.map(|state| show_time(state.time)),
-            size_bytes: state.map(|state| state.size),
+            generation: state.as_ref().map(|state| state.generation().to_string()),
+            txid: state.as_ref().map(|state| state.txid().0),
+            checksum: state.and_then(|state| state.checksum).map(|checksum| checksum.to_string()),
+            time: commit.as_ref().ok().map(|commit| show_time(commit.time)),
+            size_bytes: commit.as_ref().ok().map(|commit| commit.size),
             stored_bytes: Some(stored.bytes),
             source: destination.url().to_owned(),
-            problem,
-        }
-    };
-    Ok(found.into_iter().zip(states).map(view).collect())
+            problem: commit.err(),
+        })
+    });
+    Ok(views.collect())
 }
 
 fn rows(databases: &[StoredView]) -> Vec<Vec<String>> {
-    let heading = ["DATABASE", "NEWEST COMMIT", "SIZE", "STORED", "LINEAGE", "TXID", "AT"];
-    let bytes = |bytes: Option<u64>| bytes.map_or_else(|| "-".to_owned(), |bytes| BinaryBytes(bytes).to_string());
+    let heading = ["DATABASE", "NEWEST COMMIT", "SIZE", "STORED", "GENERATION", "TXID", "AT"];
+    let bytes = |bytes: Option<u64>| bytes.map(|bytes| BinaryBytes(bytes).to_string());
     let rows = databases.iter().map(|database| {
-        let StoredView { name, lineage, txid, time, size_bytes, stored_bytes, source, .. } = database;
-        let time = time.clone().unwrap_or_else(|| "-".to_owned());
-        let numbers = [lineage.clone(), txid.to_string(), source.clone()];
-        [vec![name.clone(), time, bytes(*size_bytes), bytes(*stored_bytes)], numbers.to_vec()].concat()
+        let StoredView { name, generation, txid, time, size_bytes, stored_bytes, source, .. } = database;
+        let txid = txid.map(|txid| txid.to_string());
+        let known = [time.clone(), bytes(*size_bytes), bytes(*stored_bytes), generation.clone(), txid];
+        let known = known.map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
+        [vec![name.clone()], known.to_vec(), vec![source.clone()]].concat()
     });
     std::iter::once(heading.map(str::to_owned).to_vec()).chain(rows).collect()
 }

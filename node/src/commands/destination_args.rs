@@ -4,8 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use seawall_destination::{DestinationOption, DestinationOptions, Identities, KINDS, Kind, OptionValue};
-use seawall_host::disk;
-use seawall_server::restore::shell_word;
+use seawall_host::{disk, shell_word};
 
 use super::error::CommandError;
 

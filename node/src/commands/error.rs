@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::config::ConfigError;
+use crate::run::StartError;
 
 /// The exit code for a wrong command line or configuration file.
 const USAGE: u8 = 2;
@@ -99,5 +100,11 @@ impl fmt::Display for CommandError {
 impl From<ConfigError> for CommandError {
     fn from(error: ConfigError) -> Self {
         Self::usage(error.to_string())
+    }
+}
+
+impl From<StartError> for CommandError {
+    fn from(error: StartError) -> Self {
+        Self::failure(error.to_string())
     }
 }

@@ -3,16 +3,15 @@
 use clap::Args;
 use schemars::JsonSchema;
 use seawall_host::time::UnixMillis;
-use seawall_proto::position::{Lineage, show_txids};
-use seawall_proto::v1;
-use seawall_server::restore::{Gap, History, LevelTotal, LineageHistory, TimedRun, history, show_beginner, show_time};
+use seawall_proto::position::{Txid, show_txids};
+use seawall_server::restore::{Gap, GenerationSummary, History, LeftBehind, LevelTotal, TimedRun, history, show_time};
 use serde::Serialize;
 
 use super::error::CommandError;
 use super::source_args::SourceArgs;
 use super::{counted, print, print_json};
 
-/// List what can be restored: transactions, times, levels and sizes, and what is lost in between.
+/// List what can be restored: transactions, times, levels and sizes, what is lost in between, and the generations.
 ///
 /// This only looks at the names of objects; `seawall verify` reads them.
 #[derive(Args)]
@@ -29,12 +28,12 @@ impl HistoryArgs {
         let (database, source) = self.source.open().await?;
         let found = history(source.as_ref()).await.map_err(|error| CommandError::failure(error.to_string()))?;
         found.warnings.iter().for_each(|warning| eprintln!("seawall: {warning}"));
-        if found.lineages.is_empty() && found.head.is_none() {
+        if found.newest.is_none() && found.left_behind.is_empty() {
             let (location, advice) = (source.describe(), self.source.advice().await);
             return Err(CommandError::failure(format!("{location} has no backup of {database}; {advice}")));
         }
         if self.json {
-            return print_json(&HistoryView::new(database.as_str(), &found));
+            return print_json(&HistoryView { database: database.as_str(), contents: (&found).into() });
         }
         show_history(database.as_str(), source.describe(), &found).iter().try_for_each(|line| print(line))
     }
@@ -44,29 +43,52 @@ impl HistoryArgs {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct HistoryView<'a> {
     database: &'a str,
-    /// The newest state, where the source knows it.
+    #[serde(flatten)]
+    contents: ContentsView,
+}
+
+/// What a history has, as printed.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ContentsView {
+    /// The newest state; `None` if there is none.
     newest: Option<NewestView>,
-    lineages: Vec<LineageView>,
+    /// What can be restored, ascending.
+    ranges: Vec<RangeView>,
+    /// What is lost between the ranges.
+    gaps: Vec<GapView>,
+    levels: Vec<LevelView>,
+    /// Who has shipped which transactions, oldest first.
+    generations: Vec<GenerationView>,
+    /// Transactions that are not part of the history, because another generation took over without them.
+    left_behind: Vec<LeftBehindView>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct NewestView {
-    lineage: String,
+    /// The generation that committed it.
+    generation: String,
     txid: u64,
-    checksum: String,
+    /// `None` if the object that has this state is lost.
+    checksum: Option<String>,
 }
 
-/// A lineage, as printed.
 #[derive(Serialize, JsonSchema)]
-pub(super) struct LineageView {
-    lineage: String,
-    /// Where it comes from, for people.
-    origin: Option<String>,
-    /// The lineage whose objects it needs, because it, or a lineage that builds on it, has no snapshot yet.
-    needs: Option<String>,
-    ranges: Vec<RangeView>,
-    gaps: Vec<GapView>,
-    levels: Vec<LevelView>,
+struct GenerationView {
+    generation: String,
+    /// Its first transaction; `None` for the oldest generation that is still known. Above `last` if it has none.
+    first: Option<u64>,
+    /// The last transaction that the history has of it.
+    last: u64,
+    /// The host and the path of its database; `None` if that is not known.
+    holder: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct LeftBehindView {
+    /// `seawall restore --generation` with this restores them.
+    generation: String,
+    first: u64,
+    last: u64,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -92,19 +114,13 @@ struct LevelView {
     size_bytes: u64,
 }
 
-impl<'a> HistoryView<'a> {
-    fn new(database: &'a str, history: &History) -> Self {
-        let newest = history.head.map(|head| NewestView {
-            lineage: head.lineage.to_string(),
-            txid: head.txid.0,
-            checksum: head.checksum.to_string(),
+impl From<&History> for ContentsView {
+    fn from(history: &History) -> Self {
+        let newest = history.newest.as_ref().map(|newest| NewestView {
+            generation: newest.generation().to_string(),
+            txid: newest.txid().0,
+            checksum: newest.checksum.map(|checksum| checksum.to_string()),
         });
-        Self { database, newest, lineages: history.lineages.iter().map(Into::into).collect() }
-    }
-}
-
-impl From<&LineageHistory> for LineageView {
-    fn from(history: &LineageHistory) -> Self {
         let range = |TimedRun { run, from, to }: &TimedRun| RangeView {
             first: run.first.0,
             last: run.last.0,
@@ -118,58 +134,84 @@ impl From<&LineageHistory> for LineageView {
             objects: total.objects,
             size_bytes: total.bytes,
         };
+        let left = |LeftBehind { generation, first, last }: &LeftBehind| LeftBehindView {
+            generation: generation.to_string(),
+            first: first.0,
+            last: last.0,
+        };
         Self {
-            lineage: history.lineage.to_string(),
-            origin: history.origin.as_ref().map(show_origin),
-            needs: history.needs.map(|lineage| lineage.to_string()),
+            newest,
             ranges: history.runs.iter().map(range).collect(),
             gaps: history.gaps.iter().map(|gap| GapView { first: gap.first.0, last: gap.last.0 }).collect(),
             levels: history.levels.iter().map(level).collect(),
+            generations: generations(history),
+            left_behind: history.left_behind.iter().map(left).collect(),
         }
     }
+}
+
+/// The generations that destinations name, and those that only the newest state remembers.
+fn generations(history: &History) -> Vec<GenerationView> {
+    let mut all = history.generations.clone();
+    let ancestry = history.newest.as_ref().map(|newest| newest.ancestry.clone()).unwrap_or_default();
+    for &(id, last) in ancestry.generations() {
+        // After `--make-newest`, the ancestry also has the txids that were left behind.
+        let is_cut = history.left_behind.iter().any(|left| left.generation == id);
+        match all.iter_mut().find(|known| known.id == id) {
+            Some(_) if is_cut => {}
+            // A destination may lag behind the cluster.
+            Some(known) => known.last = last,
+            None => all.push(GenerationSummary { id, last, holder: String::new() }),
+        }
+    }
+    // If one generation has uploaded what another one committed, the transactions are those of the second.
+    all.sort_by_key(|generation| (generation.last, ancestry.reach(generation.id) != Some(generation.last)));
+    let mut before: Option<Txid> = None;
+    let view = |GenerationSummary { id, last, holder }| GenerationView {
+        generation: id.to_string(),
+        first: before.replace(last).map(|before| before.next().0),
+        last: last.0,
+        holder: Some(holder).filter(|holder| !holder.is_empty()),
+    };
+    all.into_iter().map(view).collect()
 }
 
 /// A history for people.
 pub(super) fn show_history(database: &str, source: &str, history: &History) -> Vec<String> {
-    let mut lines = Vec::new();
-    if let Some(head) = history.head {
-        lines.push(format!("{database}: the newest state is {head}"));
-    }
-    if history.lineages.is_empty() {
-        lines.push(format!("{source} has no backup of {database}"));
-    }
-    for LineageHistory { lineage, origin, needs, runs, gaps, levels } in &history.lineages {
-        let origin = origin.as_ref().map_or_else(String::new, |origin| format!(", {}", show_origin(origin)));
-        lines.push(format!("{database} lineage {lineage}{origin}"));
-        let runs = runs.iter().map(|timed| (timed.run.first, show_run(timed)));
-        let gaps = gaps.iter().map(|gap| (gap.first, show_gap(gap)));
-        let mut parts: Vec<_> = runs.chain(gaps).collect();
-        parts.sort();
-        if parts.is_empty() {
-            lines.push(
-                "  nothing can be restored: there is no snapshot, and the first transactions are missing".to_owned(),
-            );
+    let mut lines = vec![match &history.newest {
+        Some(newest) => {
+            format!("{database}: the newest state is txid {} of generation {}", newest.txid(), newest.generation())
         }
-        lines.extend(parts.into_iter().map(|(_, line)| line));
-        lines.extend(needs.map(|needed| {
-            format!("  needs the objects of {needed} until it has a snapshot, and so has any lineage that needs it")
-        }));
-        lines.extend(levels.iter().map(|LevelTotal { origin, level, objects, bytes }| {
-            let name = if level.as_str() == "snapshot" { "snapshots".to_owned() } else { format!("level {level}") };
-            format!("  {name} in {origin}: {}, {bytes} bytes", counted(*objects, "object"))
-        }));
+        None => format!("{source} has no history of {database}"),
+    }];
+    let runs = history.runs.iter().map(|timed| (timed.run.first, show_run(timed)));
+    let mut parts: Vec<_> = runs.chain(history.gaps.iter().map(|gap| (gap.first, show_gap(gap)))).collect();
+    parts.sort();
+    if parts.is_empty() && history.newest.is_some() {
+        lines
+            .push("  nothing can be restored: there is no snapshot, and the first transactions are missing".to_owned());
     }
+    lines.extend(parts.into_iter().map(|(_, line)| line));
+    lines.extend(history.levels.iter().map(|LevelTotal { origin, level, objects, bytes }| {
+        let name = if level.as_str() == "snapshot" { "snapshots".to_owned() } else { format!("level {level}") };
+        format!("  {name} in {origin}: {}, {bytes} bytes", counted(*objects, "object"))
+    }));
+    lines.extend(generations(history).iter().map(show_generation));
+    lines.extend(history.left_behind.iter().map(|LeftBehind { generation, first, last }| {
+        let txids = show_txids(*first, *last);
+        format!("  left behind: {txids}, which `seawall restore --generation {generation}` restores")
+    }));
     lines
 }
 
-/// Where a lineage comes from, for people.
-fn show_origin(origin: &v1::Origin) -> String {
-    let v1::Origin { parent, time_ms, reason, .. } = origin;
-    let parent = parent.as_ref().map_or_else(String::new, |parent| {
-        format!("continues {} after txid {}, ", Lineage(parent.lineage), parent.txid)
-    });
-    let (time, by) = (show_time(UnixMillis(*time_ms)), show_beginner(origin));
-    format!("{parent}started {time} by {by}: {reason}")
+fn show_generation(GenerationView { generation, first, last, holder }: &GenerationView) -> String {
+    let txids = match *first {
+        Some(first) if first <= *last => show_txids(Txid(first), Txid(*last)),
+        None if *last > 0 => format!("up to txid {last}"),
+        _ => "no transactions".to_owned(),
+    };
+    let holder = holder.as_ref().map_or_else(String::new, |holder| format!(", from {holder}"));
+    format!("  generation {generation}: {txids}{holder}")
 }
 
 fn show_run(TimedRun { run, from, to }: &TimedRun) -> String {

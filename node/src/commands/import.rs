@@ -6,9 +6,10 @@ use std::sync::Arc;
 use clap::Args;
 use schemars::JsonSchema;
 use seawall_destination::{Destination, open_to_read, process_environment};
+use seawall_history::{Ancestry, Note, State};
 use seawall_host::disk;
 use seawall_proto::position::Txid;
-use seawall_server::restore::{LocationUrl, SourceUrl, is_known, note, show_time};
+use seawall_server::restore::{LocationUrl, SourceUrl, read_note, show_time, write_note};
 use serde::Serialize;
 
 use super::destination_args::DestinationArgs;
@@ -25,7 +26,7 @@ use crate::import::{Imported, import};
 #[derive(Args)]
 pub(super) struct ImportArgs {
     /// The database file that continues this history, if no cluster follows it yet. An attribute of the file records
-    /// that, so that restores find the way from what a cluster ships to what was imported.
+    /// that, so that a cluster accepts the file even if it has later commits.
     #[arg(long, value_name = "FILE")]
     continued_by: Option<PathBuf>,
     /// Print JSON.
@@ -56,7 +57,7 @@ impl ImportArgs {
         progress.end();
         let imported = imported.map_err(|error| CommandError::failure(error.to_string()))?;
         if let Some(file) = &self.continued_by {
-            let noted = note(file, imported.newest, false).await;
+            let noted = write_note(file, &note_after(&imported)).await;
             noted.map_err(|error| {
                 let file = file.display();
                 CommandError::failure(format!(
@@ -90,13 +91,19 @@ impl ImportArgs {
     }
 }
 
+/// The note of a file that has had the newest imported state, and may have gone on from there.
+fn note_after(Imported { generation, newest, .. }: &Imported) -> Note {
+    let state = State { ancestry: Ancestry::new([(*generation, newest.txid)]), checksum: Some(newest.checksum) };
+    Note { state: Some(state), ..Note::default() }
+}
+
 /// Checks that the database exists, and that no cluster follows it.
 async fn check_unfollowed(file: &Path) -> Result<(), CommandError> {
     let refused = |cause: &str| CommandError::usage(format!("--continued-by {}: {cause}", file.display()));
     if !disk::exists(file).await.map_err(|error| refused(&error.to_string()))? {
         return Err(refused("the file does not exist"));
     }
-    if is_known(file).await {
+    if read_note(file).await.claimed_in.is_some() {
         return Err(refused(
             "a cluster already follows this database: import before its agent starts, or omit this option",
         ));
@@ -108,7 +115,8 @@ async fn check_unfollowed(file: &Path) -> Result<(), CommandError> {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct ImportedView<'a> {
     database: &'a str,
-    lineage: String,
+    /// The generation that the replica is in the history.
+    generation: String,
     /// The newest state.
     txid: u64,
     checksum: String,
@@ -124,10 +132,10 @@ pub(super) struct ImportedView<'a> {
 
 impl<'a> ImportedView<'a> {
     fn new(database: &'a str, imported: &Imported) -> Self {
-        let Imported { newest, time, oldest, since, states, created, lost } = *imported;
+        let Imported { generation, newest, time, oldest, since, states, created, lost } = *imported;
         Self {
             database,
-            lineage: newest.lineage.to_string(),
+            generation: generation.to_string(),
             txid: newest.txid.0,
             checksum: newest.checksum.to_string(),
             time: show_time(time),
@@ -141,8 +149,10 @@ impl<'a> ImportedView<'a> {
 }
 
 fn show(database: &str, imported: &Imported) -> String {
-    let Imported { newest, time, oldest, since, states, created, .. } = imported;
-    let (lineage, txid, time, since) = (newest.lineage, newest.txid, show_time(*time), show_time(*since));
+    let Imported { generation, newest, time, oldest, since, states, created, .. } = imported;
+    let (txid, time, since) = (newest.txid, show_time(*time), show_time(*since));
     let (states, created) = (counted(*states, "state"), counted(*created, "object"));
-    format!("{database} lineage {lineage}: {states}, txid {oldest} of {since} to {txid} of {time}; {created} created")
+    format!(
+        "{database} generation {generation}: {states}, txid {oldest} of {since} to {txid} of {time}; {created} created"
+    )
 }

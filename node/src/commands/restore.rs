@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use seawall_history::GenerationId;
 use seawall_host::process;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::Txid;
 use seawall_server::restore::{
     DEFAULT_CHECKPOINT_INTERVAL, DEFAULT_PARALLELISM, IntegrityCheck, RestoreError, RestoreOptions, When, follow,
     restore,
@@ -30,7 +31,7 @@ pub(super) struct RestoreArgs {
     /// Restore every database. SOURCE is a cluster or destination without the name of a database, and `tenants/acme` is
     /// restored to tenants/acme.db in the output directory. Failures are listed at the end; the same command with
     /// --if-db-not-exists retries them.
-    #[arg(long, conflicts_with_all = ["txid", "lineage", "database"])]
+    #[arg(long, conflicts_with_all = ["txid", "generation", "database"])]
     all: bool,
     /// Keep the file up to date until stopped, for programs that only read it. A cluster announces each commit;
     /// destinations are checked every --interval. After an interruption, the same command continues with the file.
@@ -47,9 +48,10 @@ pub(super) struct RestoreArgs {
     /// Restore the state at this time, such as 2026-11-22T12:00:00Z.
     #[arg(long, value_name = "RFC3339")]
     timestamp: Option<Time>,
-    /// Restore from this lineage instead of the newest one.
-    #[arg(long, value_name = "N")]
-    lineage: Option<Lineage>,
+    /// Restore the last state of this generation, even if another one took over without it. With --txid or --timestamp,
+    /// an earlier state on the way there. `seawall history` lists the generations.
+    #[arg(long, value_name = "GENERATION")]
+    generation: Option<GenerationId>,
     /// Also run SQLite's integrity check on the result: none, quick or full.
     #[arg(long, value_name = "none|quick|full", default_value = "none")]
     integrity_check: IntegrityCheck,
@@ -105,7 +107,7 @@ impl RestoreArgs {
         let options = RestoreOptions {
             output: output.clone(),
             when,
-            lineage: self.lineage,
+            generation: self.generation,
             force: self.force,
             integrity_check: self.integrity_check,
             if_db_not_exists: self.if_db_not_exists,

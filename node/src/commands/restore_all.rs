@@ -17,7 +17,8 @@ use super::error::CommandError;
 use super::print_json;
 use super::progress::{PartOfProgress, TerminalProgress};
 use super::restore_outcome::{OutcomeView, show};
-use super::restore_sources::{BackupLocation, Unanswered, nothing_at, source_of};
+use super::restore_sources::nothing_at;
+use crate::location::{BackupLocation, Unanswered, source_of};
 
 /// How many databases are restored at a time; each may need some hundred MiB of memory.
 const AT_ONCE: usize = 3;
@@ -43,7 +44,7 @@ pub(super) async fn restore_all(
     let mut files = files(&options.output, &databases);
     // The others may have to wait for a destination.
     files.sort_by_key(|(database, _)| !known.contains(*database));
-    let outcomes = carry_out(locations, &files, options, &progress, json).await;
+    let outcomes = carry_out(locations, &files, &known, options, &progress, json).await;
     progress.end();
     let outcomes = outcomes?;
     if json {
@@ -74,7 +75,7 @@ async fn find(
     progress: &TerminalProgress,
 ) -> Result<BTreeSet<DatabaseName>, CommandError> {
     let (mut databases, mut failures) = (BTreeSet::new(), Vec::new());
-    let answers = join_all(locations.iter().map(BackupLocation::databases)).await;
+    let answers = join_all(locations.iter().map(BackupLocation::restorable)).await;
     let mut answering = locations.iter().zip(&answers).filter(|(_, answer)| answer.is_ok());
     let has_cluster = answering.any(|(location, _)| matches!(location, BackupLocation::Cluster { .. }));
     for answer in answers {
@@ -133,10 +134,11 @@ fn files<'a>(
     databases.iter().map(target).collect()
 }
 
-/// Restores some at a time, until all are done or the program is stopped.
+/// Restores some at a time, until all are done or the program is stopped. Those that are `known` must have a history.
 async fn carry_out<'a>(
     locations: &[BackupLocation],
     files: &[(&'a DatabaseName, Result<PathBuf, String>)],
+    known: &BTreeSet<DatabaseName>,
     options: &RestoreOptions,
     progress: &TerminalProgress,
     quiet: bool,
@@ -144,10 +146,13 @@ async fn carry_out<'a>(
     let stopped = AtomicBool::new(false);
     let restores = files.iter().map(|(database, file)| {
         let stopped = &stopped;
+        // A node also names a removed database whose objects are still at a destination.
+        let if_replica_exists = options.if_replica_exists || !known.contains(*database);
+        let options = RestoreOptions { if_replica_exists, ..options.clone() };
         async move {
             let outcome = match file {
                 _ if stopped.load(Ordering::Relaxed) => Err("interrupted before it started".to_owned()),
-                Ok(file) => restore_one(locations, database, file, options, progress).await,
+                Ok(file) => restore_one(locations, database, file, &options, progress).await,
                 Err(problem) => Err(problem.clone()),
             };
             (*database, file, outcome)

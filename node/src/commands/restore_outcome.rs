@@ -14,7 +14,8 @@ use super::counted;
 pub(super) enum OutcomeView {
     Restored {
         database: String,
-        lineage: String,
+        /// The generation that committed the state.
+        generation: String,
         txid: u64,
         checksum: String,
         time: String,
@@ -23,14 +24,7 @@ pub(super) enum OutcomeView {
         duration_seconds: f64,
     },
     /// With --dry-run.
-    Planned {
-        database: String,
-        lineage: String,
-        txid: u64,
-        objects: Vec<ObjectView>,
-        size_bytes: u64,
-        estimate: Option<EstimateView>,
-    },
+    Planned { database: String, txid: u64, objects: Vec<ObjectView>, size_bytes: u64, estimate: Option<EstimateView> },
     /// Nothing was to be restored.
     Nothing { database: String, restored: bool, reason: &'static str },
     /// One of many that failed.
@@ -82,9 +76,9 @@ impl OutcomeView {
     pub(super) fn new(database: &str, outcome: &Outcome) -> Self {
         let database = database.to_owned();
         match outcome {
-            Outcome::Restored(Restored { position, time, size, sources, duration }) => Self::Restored {
+            Outcome::Restored(Restored { position, note, time, size, sources, duration }) => Self::Restored {
                 database,
-                lineage: position.lineage.to_string(),
+                generation: note.generation().unwrap_or_default().to_string(),
                 txid: position.txid.0,
                 checksum: position.checksum.to_string(),
                 time: show_time(*time),
@@ -92,9 +86,8 @@ impl OutcomeView {
                 sources: sources.clone(),
                 duration_seconds: duration.as_secs_f64(),
             },
-            Outcome::Planned { lineage, txid, objects, estimate } => Self::Planned {
+            Outcome::Planned { txid, objects, estimate } => Self::Planned {
                 database,
-                lineage: lineage.to_string(),
                 txid: txid.0,
                 objects: objects.iter().map(Into::into).collect(),
                 size_bytes: objects.iter().map(|planned| planned.object.size).sum(),
@@ -114,20 +107,19 @@ impl OutcomeView {
 /// An outcome in lines for people.
 pub(super) fn show(database: &str, output: &Path, outcome: &Outcome) -> Vec<String> {
     match outcome {
-        Outcome::Restored(Restored { position, time, size, sources, duration }) => vec![format!(
-            "{database} restored to {}: lineage {} txid {} checksum {} of {}, {size} bytes from {} in {:.1} s",
+        Outcome::Restored(Restored { position, time, size, sources, duration, .. }) => vec![format!(
+            "{database} restored to {}: txid {} checksum {} of {}, {size} bytes from {} in {:.1} s",
             output.display(),
-            position.lineage,
             position.txid,
             position.checksum,
             show_time(*time),
             sources.join(", "),
             duration.as_secs_f64(),
         )],
-        Outcome::Planned { lineage, txid, objects, estimate } => {
+        Outcome::Planned { txid, objects, estimate } => {
             let bytes: u64 = objects.iter().map(|planned| planned.object.size).sum();
             let count = counted(objects.len() as u64, "object");
-            let head = format!("{database} lineage {lineage} txid {txid}: {count}, {bytes} bytes");
+            let head = format!("{database} txid {txid}: {count}, {bytes} bytes");
             let lines = objects.iter().map(|planned| {
                 let object = &planned.object;
                 format!("  {} from {} up to txid {}, {} bytes", object.name, object.origin, planned.until, object.size)

@@ -1,119 +1,35 @@
 //! Where databases are restored from: places that are given, or those of a node's configuration.
 
-use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
 
-use seawall_destination::{
-    self as destination, Destination, DestinationConfig, DestinationError, Identities, InvalidDestination, open_to_read,
-};
-use seawall_host::net::{Address, ChannelOptions};
-use seawall_proto::database_name::DatabaseName;
-use seawall_server::restore::{
-    ClusterSource, DestinationSource, LocationUrl, MultiSource, RestoreSource, SourceError, Stored, find_databases,
-};
+use seawall_destination::{self as destination, Identities, open_to_read};
+use seawall_server::restore::LocationUrl;
 
 use super::client_args::ClientArgs;
-use super::cluster_call::status_of;
 use super::destination_args::DestinationArgs;
 use super::error::CommandError;
 use crate::config::{self, ClusterConfig, load_cluster};
+use crate::location::{BackupLocation, open_destinations};
 
-/// A cluster or a destination, with all of its databases. It connects when it is first used.
-pub(super) enum BackupLocation {
-    Cluster { nodes: Vec<Address>, options: ChannelOptions, allow_stale: bool },
-    Destination(Arc<dyn Destination>),
-}
-
-/// Why a place does not say what it has.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum Unanswered {
-    /// It may answer later.
-    #[error("{0}")]
-    Away(String),
-    /// It has encrypted backups, and their private key is missing. Waiting does not help.
-    #[error("{0}")]
-    Locked(String),
-}
-
-impl From<DestinationError> for Unanswered {
-    fn from(error: DestinationError) -> Self {
-        match error {
-            DestinationError::Locked { .. } => Self::Locked(error.to_string()),
-            _ => Self::Away(error.to_string()),
+/// The place at `url`.
+pub(super) async fn open_location(
+    url: &LocationUrl,
+    allow_stale: bool,
+    client: &ClientArgs,
+    options: &DestinationArgs,
+) -> Result<BackupLocation, CommandError> {
+    Ok(match url {
+        LocationUrl::Cluster(nodes) => {
+            let options = client.open(nodes, None).await?.options();
+            BackupLocation::Cluster { nodes: nodes.clone(), options, allow_stale }
         }
-    }
-}
-
-impl From<SourceError> for Unanswered {
-    fn from(error: SourceError) -> Self {
-        match error {
-            SourceError::Locked { cause, .. } => Self::Locked(cause),
-            _ => Self::Away(error.to_string()),
+        LocationUrl::Destination(url) => {
+            let identities = options.identities().await?;
+            let environment = &destination::process_environment;
+            let opened = open_to_read(url, &options.of(url), identities, environment);
+            BackupLocation::Destination(opened.map_err(|error| CommandError::usage(error.to_string()))?)
         }
-    }
-}
-
-impl BackupLocation {
-    /// The place at `url`.
-    pub(super) async fn open(
-        url: &LocationUrl,
-        allow_stale: bool,
-        client: &ClientArgs,
-        options: &DestinationArgs,
-    ) -> Result<Self, CommandError> {
-        Ok(match url {
-            LocationUrl::Cluster(nodes) => {
-                let options = client.open(nodes, None).await?.options();
-                Self::Cluster { nodes: nodes.clone(), options, allow_stale }
-            }
-            LocationUrl::Destination(url) => {
-                let identities = options.identities().await?;
-                let environment = &destination::process_environment;
-                let opened = open_to_read(url, &options.of(url), identities, environment);
-                Self::Destination(opened.map_err(|error| CommandError::usage(error.to_string()))?)
-            }
-        })
-    }
-
-    /// Where it is, for people.
-    pub(super) fn url(&self) -> String {
-        match self {
-            Self::Cluster { nodes, .. } => {
-                let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
-                format!("seawall://{}", nodes.join(","))
-            }
-            Self::Destination(destination) => destination.url().to_owned(),
-        }
-    }
-
-    /// One of its databases.
-    pub(super) fn source(&self, database: &DatabaseName) -> Box<dyn RestoreSource> {
-        match self {
-            Self::Cluster { nodes, options, allow_stale } => {
-                Box::new(ClusterSource::new(nodes.clone(), database.clone(), *allow_stale, options.clone()))
-            }
-            Self::Destination(destination) => {
-                Box::new(DestinationSource::new(Arc::clone(destination), database.clone()))
-            }
-        }
-    }
-
-    /// The names of its databases that have something to restore.
-    pub(super) async fn databases(&self) -> Result<Vec<DatabaseName>, Unanswered> {
-        match self {
-            Self::Cluster { nodes, options, .. } => {
-                let status = status_of(nodes, options).await.map_err(|error| Unanswered::Away(error.to_string()))?;
-                let written = status.databases.iter().filter(|it| it.head.as_ref().is_some_and(|head| head.txid > 0));
-                Ok(written.filter_map(|database| database.name.parse().ok()).collect())
-            }
-            Self::Destination(destination) => {
-                let mut found: BTreeMap<DatabaseName, Stored> = BTreeMap::new();
-                find_databases(&**destination, &mut found).await?;
-                Ok(found.into_keys().collect())
-            }
-        }
-    }
+    })
 }
 
 /// That there are no databases at a place.
@@ -131,30 +47,25 @@ pub(super) async fn configured(
 ) -> Result<Vec<BackupLocation>, CommandError> {
     let ClusterConfig { nodes, client: default, node, .. } = load_cluster(file, &config::process_environment).await?;
     let options = client.open(&nodes, Some(default)).await?.options();
-    let destinations = destinations(&node.destinations, identities);
+    let destinations = open_destinations(&node.destinations, identities);
     let destinations = destinations.map_err(|error| CommandError::usage(format!("{}: {error}", file.display())))?;
+    let destinations = destinations.into_iter().map(BackupLocation::Destination);
     Ok([BackupLocation::Cluster { nodes, options, allow_stale }].into_iter().chain(destinations).collect())
 }
 
-/// These destinations, directories first.
-pub(super) fn destinations(
-    configured: &[DestinationConfig],
+/// Only the destination with this `name` in a node's configuration.
+pub(super) async fn configured_destination(
+    file: &Path,
+    name: &str,
     identities: Option<Identities>,
-) -> Result<Vec<BackupLocation>, InvalidDestination> {
-    let is_directory = |destination: &&DestinationConfig| destination.url.starts_with("file://");
-    let (near, far): (Vec<_>, Vec<_>) = configured.iter().partition(is_directory);
-    let open = |DestinationConfig { url, options, .. }: &DestinationConfig| {
-        open_to_read(url, options, identities.clone(), &destination::process_environment)
-            .map(BackupLocation::Destination)
+) -> Result<Vec<BackupLocation>, CommandError> {
+    let all = load_cluster(file, &config::process_environment).await?.node.destinations;
+    let Some(named) = all.iter().find(|destination| destination.name == name) else {
+        let names: Vec<&str> = all.iter().map(|destination| destination.name.as_str()).collect();
+        let (file, names) = (file.display(), names.join(", "));
+        return Err(CommandError::usage(format!("--destination: {file} has no `{name}`: choose one of [{names}]")));
     };
-    near.into_iter().chain(far).map(open).collect()
-}
-
-/// Combines all of these places into one source for a database.
-pub(super) fn source_of(locations: &[BackupLocation], database: &DatabaseName) -> Box<dyn RestoreSource> {
-    match locations {
-        // A single place may take as long as it needs; of several, one that hangs is skipped.
-        [location] => location.source(database),
-        locations => Box::new(MultiSource::new(locations.iter().map(|location| location.source(database)).collect())),
-    }
+    let opened = open_destinations(std::slice::from_ref(named), identities);
+    let opened = opened.map_err(|error| CommandError::usage(format!("{}: {error}", file.display())))?;
+    Ok(opened.into_iter().map(BackupLocation::Destination).collect())
 }

@@ -2,17 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use clap::Args;
-use futures::{StreamExt, stream};
 use schemars::JsonSchema;
-use seawall_destination::{self as destination, Deletion, ListedObject, NamedDestination, open_to_read};
+use seawall_destination::{self as destination, Deletion, DestinationError, NamedDestination, open_to_read};
 use seawall_host::time::UnixMillis;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::Level;
-use seawall_server::fanout::{expired, expired_lineages, wanted};
-use seawall_server::restore::{DestinationSource, RestoreSource, SearchScope, When, time_of_state};
+use seawall_server::backup::Backup;
+use seawall_server::fanout::deletable;
+use seawall_server::restore::find_databases;
 use serde::Serialize;
 
 use super::destination_args::read_identities;
@@ -20,13 +19,10 @@ use super::error::CommandError;
 use super::{print, print_json};
 use crate::config::{self, load_cluster};
 
-/// How many ends of objects are read at a time.
-const READS_AT_ONCE: usize = 16;
-
 /// Show which objects at the destinations of a node.yml have expired and would be deleted. Deletes nothing.
 ///
-/// The leader of the cluster deletes them by itself, a grace period after the cluster has agreed to it. This command
-/// applies the same rules to the objects that exist now, by this machine's clock.
+/// The leader of the cluster deletes them by itself. This command applies the same rules to the objects that exist now,
+/// by the times at which they were stored and this machine's clock.
 #[derive(Args)]
 pub(super) struct RetentionArgs {
     /// Print JSON, with the name of each object.
@@ -84,9 +80,7 @@ impl RetentionArgs {
             let mut named = destination::open(config, environment).map_err(invalid)?;
             let readable = open_to_read(&config.url, &config.options, identities.clone(), environment);
             named.destination = readable.map_err(invalid)?;
-            for (database, listed) in self.list(&named).await? {
-                views.extend(look(&named, &database, &listed).await?);
-            }
+            views.extend(self.look(&named).await.map_err(|error| CommandError::failure(error.to_string()))?);
         }
         if self.json {
             return print_json(&views);
@@ -94,49 +88,25 @@ impl RetentionArgs {
         views.iter().try_for_each(show)
     }
 
-    async fn list(&self, named: &NamedDestination) -> Result<BTreeMap<DatabaseName, Vec<ListedObject>>, CommandError> {
-        let prefix = self.database.as_ref().map_or_else(String::new, |database| format!("{database}/@"));
-        let listed = named.destination.list(&prefix).await;
-        let mut databases: BTreeMap<DatabaseName, Vec<ListedObject>> = BTreeMap::new();
-        for object in listed.map_err(|error| CommandError::failure(error.to_string()))? {
-            let Some(Ok(database)) = object.name.split_once("/@").map(|(database, _)| database.parse()) else {
-                continue;
-            };
-            databases.entry(database).or_default().push(object);
+    /// The databases that have segments at a destination.
+    async fn look(&self, named: &NamedDestination) -> Result<Vec<RetentionView>, DestinationError> {
+        let mut found = BTreeMap::new();
+        if self.database.is_none() {
+            find_databases(&*named.destination, &mut found).await?;
         }
-        Ok(databases)
+        let mut views = Vec::new();
+        for database in found.keys().chain(&self.database) {
+            let backup = Backup::read(&*named.destination, database).await?;
+            views.extend((!backup.segments.is_empty()).then(|| view_of(named, database, &backup)));
+        }
+        Ok(views)
     }
 }
 
-/// `None` if `listed` has no segments.
-async fn look(
-    named: &NamedDestination,
-    database: &DatabaseName,
-    listed: &[ListedObject],
-) -> Result<Option<RetentionView>, CommandError> {
-    let source = DestinationSource::new(Arc::clone(&named.destination), database.clone());
-    let listing = source.list(SearchScope::Narrow).await.map_err(|error| CommandError::failure(error.to_string()))?;
-    let Some(newest) = listing.newest(When::Newest) else { return Ok(None) };
-    let objects = listing.objects;
-    let read = stream::iter(wanted(&objects).into_iter().filter(|((lineage, _), _)| *lineage == newest)).map(
-        |(state, object)| {
-            let source = &source;
-            async move { time_of_state(source, object, state.1).await.map(|time| (state, time)) }
-        },
-    );
-    let mut read = read.buffer_unordered(READS_AT_ONCE);
-    let mut times = BTreeMap::new();
-    while let Some(found) = read.next().await {
-        let (state, time) = found.map_err(|error| CommandError::failure(error.to_string()))?;
-        times.insert(state, time);
-    }
-    drop(read);
-    let (retention, now) = (&named.retention, UnixMillis::now());
-    let mut expired: BTreeSet<usize> = expired((&objects, newest), &times, retention, now).into_iter().collect();
-    let earlier = expired_lineages(listed, newest, retention, now);
-    expired.extend((0..objects.len()).filter(|index| earlier.contains(&objects[*index].name.lineage)));
+fn view_of(named: &NamedDestination, database: &DatabaseName, backup: &Backup) -> RetentionView {
+    let expired: BTreeSet<String> = deletable(backup, &named.retention, UnixMillis::now()).into_iter().collect();
     let mut levels: BTreeMap<Level, LevelView> = BTreeMap::new();
-    for (index, object) in objects.iter().enumerate() {
+    for object in &backup.segments {
         let level = object.name.level;
         let view = levels.entry(level).or_insert(LevelView {
             level: level.as_str(),
@@ -147,18 +117,18 @@ async fn look(
         });
         view.objects += 1;
         view.size_bytes += object.size;
-        if expired.contains(&index) {
+        if expired.contains(&object.name.to_string()) {
             view.expired_objects += 1;
             view.expired_bytes += object.size;
         }
     }
-    Ok(Some(RetentionView {
+    RetentionView {
         database: database.to_string(),
         destination: named.name.clone(),
         deletes: named.retention.deletion == Deletion::Expired,
         levels: levels.into_values().collect(),
-        expired: expired.into_iter().map(|index| objects[index].name.to_string()).collect(),
-    }))
+        expired: expired.into_iter().collect(),
+    }
 }
 
 fn show(view: &RetentionView) -> Result<(), CommandError> {

@@ -8,11 +8,10 @@ use std::time::Duration;
 
 use clap::Args;
 use futures::future::{Either, select};
-use seawall_agent::Placement;
+use seawall_agent::{BackupAccess, ClaimOptions, Placement};
 use seawall_destination::Identities;
 use seawall_host::real::Application;
 use seawall_host::{disk, process};
-use seawall_proto::v1::GetStatusResponse;
 use seawall_server::node::{Node, NodeSizes};
 use seawall_server::security::check_node;
 
@@ -20,17 +19,17 @@ use super::agent::RunningAgent;
 use super::alert_args::AlertArgs;
 use super::check::print_checked;
 use super::claim_args::ClaimArgs;
+use super::client_args::Client;
 use super::destination_args::read_identities;
 use super::error::CommandError;
-use super::held::refuse_held;
 use super::launch::LaunchArgs;
-use super::missing::restore_missing;
 use super::node;
-use super::outdated::wait_for_claims;
-use super::replaced::refuse_replaced;
-use crate::config::{JoinError, Machines, NodeConfig, RunConfig, fixed, process_environment};
+use super::progress::TerminalProgress;
+use crate::config::{JoinError, Machines, NodeConfig, OnTakeover, RunConfig, fixed, process_environment};
 use crate::live_settings::LiveSettings;
+use crate::location::open_destinations;
 use crate::reload::reload_during;
+use crate::run::{Files, StartUp};
 
 /// The default configuration file.
 pub(super) const DEFAULT_CONFIG: &str = "seawall.yml";
@@ -96,8 +95,8 @@ impl RunArgs {
             return print_checked(&file, config, check).await.map(|()| ExitCode::SUCCESS);
         }
         let written = config?;
-        self.claim.check(&written.agent)?;
         let identities = read_identities(self.identity.as_deref()).await?;
+        let claims = self.claim.options(access_to(&written, given.is_empty().then_some(&file), self.identity.as_ref()));
         let mut config = written.clone();
         if let Some(machines) = &config.machines {
             join(machines, &mut config.node, self.machine.as_deref(), &file, true).await?;
@@ -110,7 +109,7 @@ impl RunArgs {
         // of a container unless it does.
         let hang_ups = process::hang_ups();
         let mut termination = pin!(process::termination());
-        let starting = pin!(start(&config, &file, &self.claim, !self.command.is_empty(), identities));
+        let starting = pin!(start(&config, &file, claims, !self.command.is_empty(), identities));
         let (node, agent) = match select(starting, termination.as_mut()).await {
             Either::Left((started, _)) => started?,
             Either::Right(((), _)) => return Ok(ExitCode::SUCCESS),
@@ -126,11 +125,12 @@ impl RunArgs {
         };
         let command = self.command;
         let work = async {
+            let must_yield = must_yield(&node, config.on_takeover);
             if command.is_empty() {
-                termination.await;
+                select(termination, pin!(must_yield)).await;
                 Ok(ExitCode::SUCCESS)
             } else {
-                run_application(umask, command).await
+                run_application(umask, command, must_yield).await
             }
         };
         let outcome = reload_during(work, &hang_ups, reload).await;
@@ -168,6 +168,15 @@ pub(super) async fn join(
     })
 }
 
+/// How `seawall restore` reaches the backups of `config`, which is from `file` or else from the command line.
+fn access_to(config: &RunConfig, file: Option<&PathBuf>, identity: Option<&PathBuf>) -> BackupAccess {
+    let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
+    // File names may contain question marks.
+    let remote = config.node.destinations.iter().filter(|it| !it.url.starts_with("file://"));
+    let queries = remote.filter_map(|it| Some((it.name.clone(), it.url[it.url.find('?')?..].to_owned()))).collect();
+    BackupAccess { config: file.map(absolute), queries, identity: identity.map(absolute) }
+}
+
 fn tell_ignored(config: &RunConfig) {
     if !config.ignored.is_empty() {
         tracing::warn!(keys = config.ignored.join(", "), "ignoring settings that Seawall does not have");
@@ -177,7 +186,7 @@ fn tell_ignored(config: &RunConfig) {
 async fn start(
     config: &RunConfig,
     file: &Path,
-    claim: &ClaimArgs,
+    claims: ClaimOptions,
     has_application: bool,
     identities: Option<Identities>,
 ) -> Result<(Node, RunningAgent), CommandError> {
@@ -194,9 +203,13 @@ async fn start(
     // Nobody else has the data of a single machine, but the database files and the destinations are enough to go on.
     let is_alone = config.machines.is_none();
     let node = node::start(config.node.clone(), file, NodeSizes::small(), is_alone).await?;
-    match start_agent(config, &node, claim, has_application, identities).await {
+    match start_agent(config, &node, claims, has_application, identities).await {
         Ok(agent) => Ok((node, agent)),
         Err(error) => {
+            // A refusal advises a restore, which finds only the destinations once this node has stopped.
+            if is_alone {
+                node.upload_everything(UPLOAD_TIMEOUT).await;
+            }
             // This gives back what was taken over so far.
             node.shutdown(node::DRAIN_TIMEOUT).await;
             Err(error)
@@ -208,40 +221,63 @@ async fn start(
 async fn start_agent(
     config: &RunConfig,
     node: &Node,
-    claim: &ClaimArgs,
+    claims: ClaimOptions,
     has_application: bool,
     identities: Option<Identities>,
 ) -> Result<RunningAgent, CommandError> {
-    let is_alone = config.machines.is_none();
-    let mut to_claim = Vec::new();
-    if has_application {
-        // This machine's data may be newer than what is at the destinations.
-        wait_for_leader(node).await;
-        let machines = if is_alone {
-            refuse_replaced(config, node).await?;
-            GetStatusResponse::default()
-        } else {
-            refuse_held(&config.agent, node, claim.take_over).await?
-        };
-        to_claim = restore_missing(config, node, &machines, identities, claim).await?;
-    }
-    let placement = if is_alone { Placement::SingleMachine } else { Placement::AmongMachines };
-    let agent = RunningAgent::start(config.agent.clone(), claim, placement, has_application).await?;
-    wait_for_claims(agent.databases(), &to_claim).await?;
+    let files = if has_application {
+        // Boxed: the compiler gives up on futures that are nested this deeply.
+        Box::pin(prepare_files(config, node, claims.is_forced, identities)).await?
+    } else {
+        Files::default()
+    };
+    let placement = if config.machines.is_none() { Placement::SingleMachine } else { Placement::AmongMachines };
+    let claims = ClaimOptions { restored: files.restored.clone(), ..claims };
+    let agent = RunningAgent::start(config.agent.clone(), claims, placement).await?;
+    files.wait_for_claims(agent.databases()).await?;
     Ok(agent)
 }
 
-async fn wait_for_leader(node: &Node) {
-    let mut seen = 0;
-    while node.replica().leadership().leader_address.is_none() {
-        seen = node.replica().raft_status_changed(seen).await;
-    }
+async fn prepare_files(
+    config: &RunConfig,
+    node: &Node,
+    take_over: bool,
+    identities: Option<Identities>,
+) -> Result<Files, CommandError> {
+    let (client, progress) = (Client::open(&config.agent.client).await?, TerminalProgress::logging());
+    let destinations = open_destinations(&config.node.destinations, identities);
+    let start_up = StartUp {
+        node,
+        agent: &config.agent,
+        channel: client.options(),
+        destinations: destinations.map_err(|error| CommandError::failure(error.to_string()))?,
+        has_other_machines: config.machines.is_some(),
+        take_over,
+        progress: &progress,
+    };
+    let files = start_up.prepare_files().await;
+    progress.end();
+    Ok(files?)
 }
 
-async fn run_application(umask: u32, command: Vec<OsString>) -> Result<ExitCode, CommandError> {
+/// Completes when the application has to stop, because another machine has taken over.
+async fn must_yield(node: &Node, on_takeover: OnTakeover) {
+    if on_takeover == OnTakeover::Continue {
+        return std::future::pending().await;
+    }
+    let cause = node.fenced().await;
+    tracing::error!(cause, "stopping, because of `on-takeover: stop`");
+}
+
+/// Runs `command` until it ends. It gets a SIGTERM when `stop` completes.
+async fn run_application(
+    umask: u32,
+    command: Vec<OsString>,
+    stop: impl Future<Output = ()>,
+) -> Result<ExitCode, CommandError> {
     let failure = |error: std::io::Error| CommandError::failure(format!("cannot run the application: {error}"));
     let application = Application::start(LaunchArgs::command_line(umask, command)).await.map_err(failure)?;
-    let code = application.ended().await.map_err(failure)?;
+    let code = application.ended(stop).await.map_err(failure)?;
     tracing::info!(code, "the application exited");
     Ok(ExitCode::from(code))
 }

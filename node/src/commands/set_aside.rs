@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use seawall_host::disk;
 
-use super::blank::followed;
 use super::error::CommandError;
+use crate::run::followed;
 
 /// What is appended to the name of the directory. No database has an `@` in its name, and without a configuration file,
 /// directories are named after databases.

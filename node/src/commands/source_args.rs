@@ -4,14 +4,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use seawall_host::time;
+use seawall_host::{shell_word, time};
 use seawall_proto::database_name::DatabaseName;
-use seawall_server::restore::{InvalidSource, LocationUrl, RestoreSource, SourceUrl, find_databases, shell_word};
+use seawall_server::restore::{InvalidSource, LocationUrl, RestoreSource, SourceUrl, find_databases};
 
 use super::client_args::ClientArgs;
 use super::destination_args::DestinationArgs;
 use super::error::CommandError;
-use super::restore_sources::{BackupLocation, configured, source_of};
+use super::restore_sources::{configured, configured_destination, open_location};
+use crate::location::{BackupLocation, source_of};
 
 /// How long to look for other databases where the given one has no backup.
 const LOOK_AROUND: Duration = Duration::from_secs(10);
@@ -30,6 +31,9 @@ pub(super) struct SourceArgs {
     /// The name of the database, with --config.
     #[arg(long, value_name = "NAME", requires = "config")]
     database: Option<DatabaseName>,
+    /// With --config: only the destination with this name, without the cluster and the other destinations.
+    #[arg(long, value_name = "NAME", requires = "config")]
+    destination: Option<String>,
     /// seawall://HOST:PORT,…/DATABASE, or the URL of a destination followed by the database (file:///backups/app,
     /// s3://bucket/prefix/app; an s3:// URL may have ?endpoint=…&region=…). With several sources, the newest state that
     /// any of them has is read from the first that can serve it.
@@ -83,11 +87,14 @@ impl SourceArgs {
         self.destinations.check(&self.sources)?;
         let mut locations = Vec::new();
         for url in urls {
-            locations.push(BackupLocation::open(url, self.allow_stale, &self.client, &self.destinations).await?);
+            locations.push(open_location(url, self.allow_stale, &self.client, &self.destinations).await?);
         }
         if let Some(file) = &self.config {
-            locations
-                .extend(configured(file, self.allow_stale, &self.client, self.destinations.identities().await?).await?);
+            let identities = self.destinations.identities().await?;
+            locations.extend(match &self.destination {
+                Some(name) => configured_destination(file, name, identities).await?,
+                None => configured(file, self.allow_stale, &self.client, identities).await?,
+            });
         }
         Ok(locations)
     }
@@ -97,7 +104,7 @@ impl SourceArgs {
         let mut advice = "check its name".to_owned();
         for text in &self.sources {
             let Ok(url @ LocationUrl::Destination(_)) = text.parse() else { continue };
-            let opened = BackupLocation::open(&url, self.allow_stale, &self.client, &self.destinations).await;
+            let opened = open_location(&url, self.allow_stale, &self.client, &self.destinations).await;
             let Ok(BackupLocation::Destination(location)) = opened else { continue };
             let mut found = std::collections::BTreeMap::new();
             // What was found by then is good enough.

@@ -273,7 +273,7 @@ mod tests {
                 ..VerificationResult::default()
             }),
         };
-        let head = Head { lineage: 1, txid: 9, checksum: 0xab, commit_time_ms: 1_700_000_000_123, ..Head::default() };
+        let head = Head { txid: 9, checksum: 0xab, commit_time_ms: 1_700_000_000_123, ..Head::default() };
         let database = DatabaseStatus {
             name: "app".to_owned(),
             head: Some(head),
@@ -288,6 +288,7 @@ mod tests {
                 ..AgentStatus::default()
             }),
             removal_ms: 0,
+            generation: 0xc1,
         };
         let (nodes, databases) = (vec![node], vec![database]);
         let (name, url) = ("local".to_owned(), "file:///backups".to_owned());
@@ -302,7 +303,7 @@ mod tests {
         let advice = "an object is damaged; `seawall verify` shows what can still be restored";
         let problem = format!("verification found a problem with `app` at local: {advice}");
         let database = serde_json::json!({
-            "name": "app", "lineage": "1", "epoch": 2, "txid": 9, "checksum": "00000000000000ab",
+            "name": "app", "generation": "00000000000000c1", "epoch": 2, "txid": 9, "checksum": "00000000000000ab",
             "time": "2023-11-14T22:13:20.123Z",
             "agent": {
                 "name": "web1:/srv/app.db", "state": "attached", "state_seconds": 60, "wal_bytes": 4152,

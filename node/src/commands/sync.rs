@@ -10,7 +10,6 @@ use seawall_host::net::{Address, Channel, ChannelOptions};
 use seawall_host::{disk, time};
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::Lineage;
 use seawall_proto::v1::agent_client::AgentClient;
 use seawall_proto::v1::{SyncRequest, SyncResponse};
 use serde::Serialize;
@@ -52,7 +51,6 @@ pub(super) struct SyncArgs {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct SyncView {
     database: String,
-    lineage: String,
     epoch: u64,
     txid: u64,
     checksum: String,
@@ -69,7 +67,6 @@ impl From<SyncResponse> for SyncView {
     fn from(answer: SyncResponse) -> Self {
         Self {
             database: answer.database,
-            lineage: Lineage(answer.lineage).to_string(),
             epoch: answer.epoch,
             txid: answer.txid,
             checksum: Checksum(answer.checksum).to_string(),
@@ -130,8 +127,8 @@ async fn own_socket() -> Result<PathBuf, CommandError> {
 }
 
 fn show(answer: &SyncView) -> String {
-    let SyncView { database, lineage, epoch, txid, checksum, receipt } = answer;
-    let mut line = format!("{database} lineage {lineage} epoch {epoch} txid {txid} checksum {checksum}");
+    let SyncView { database, epoch, txid, checksum, receipt } = answer;
+    let mut line = format!("{database} epoch {epoch} txid {txid} checksum {checksum}");
     line.push_str(&format!(" quorum {}", receipt.quorum));
     for (destination, txid) in &receipt.destinations {
         line.push_str(&format!(" {destination} {txid}"));
@@ -147,7 +144,6 @@ mod tests {
     fn json_has_the_promised_keys() {
         let answer = SyncResponse {
             database: "app".to_owned(),
-            lineage: 1,
             epoch: 2,
             txid: 3,
             checksum: 0xc0ffee,
@@ -156,10 +152,10 @@ mod tests {
         };
         let view = SyncView::from(answer);
         let expected = serde_json::json!({
-            "database": "app", "lineage": "1", "epoch": 2, "txid": 3, "checksum": "0000000000c0ffee",
+            "database": "app", "epoch": 2, "txid": 3, "checksum": "0000000000c0ffee",
             "receipt": { "quorum": 3, "destinations": { "s3": 2 } },
         });
         assert_eq!(serde_json::to_value(&view).unwrap(), expected);
-        assert_eq!(show(&view), "app lineage 1 epoch 2 txid 3 checksum 0000000000c0ffee quorum 3 s3 2");
+        assert_eq!(show(&view), "app epoch 2 txid 3 checksum 0000000000c0ffee quorum 3 s3 2");
     }
 }

@@ -6,7 +6,7 @@ use seawall_server::restore::{DEFAULT_PARALLELISM, Finding, Report, RestoreError
 use serde::Serialize;
 
 use super::error::CommandError;
-use super::history::{LineageView, show_history};
+use super::history::{ContentsView, show_history};
 use super::progress::TerminalProgress;
 use super::source_args::SourceArgs;
 use super::{counted, print, print_json};
@@ -56,9 +56,9 @@ impl VerifyArgs {
         if report.is_sound() {
             return Ok(());
         }
-        let newest = report.unreachable.map(|(lineage, txid)| {
-            format!("the newest state, lineage {lineage} txid {txid}, cannot be rebuilt from what is there")
-        });
+        let newest = report
+            .unreachable
+            .map(|txid| format!("the newest state, txid {txid}, cannot be rebuilt from what is there"));
         let count = |findings: &[Finding], what: &str| {
             let count = Some(findings.len()).filter(|count| *count > 0);
             count.map(|count| format!("{count} of {} objects {what}", report.objects))
@@ -81,7 +81,8 @@ pub(super) struct ReportView<'a> {
     damaged: Vec<FindingView<'a>>,
     unreadable: Vec<FindingView<'a>>,
     unproven: Vec<FindingView<'a>>,
-    lineages: Vec<LineageView>,
+    /// What there is, according to the names of the objects.
+    history: ContentsView,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -109,7 +110,7 @@ impl<'a> ReportView<'a> {
             damaged: report.damaged.iter().map(Into::into).collect(),
             unreadable: report.unreadable.iter().map(Into::into).collect(),
             unproven: report.unproven.iter().map(Into::into).collect(),
-            lineages: report.history.lineages.iter().map(Into::into).collect(),
+            history: (&report.history).into(),
         }
     }
 }

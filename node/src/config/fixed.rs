@@ -43,7 +43,7 @@ pub fn of_node(old: &NodeConfig, new: &NodeConfig) -> Vec<&'static str> {
 
 /// Those that differ between two versions of a `seawall.yml`.
 pub fn of_run(old: &RunConfig, new: &RunConfig) -> Vec<&'static str> {
-    let RunConfig { node, agent, machines: _, ignored: _ } = new;
+    let RunConfig { node, agent, machines: _, on_takeover, ignored: _ } = new;
     let listed = |config: &RunConfig| {
         config.machines.as_ref().map(|machines| (machines.addresses.clone(), machines.witness.clone()))
     };
@@ -55,6 +55,7 @@ pub fn of_run(old: &RunConfig, new: &RunConfig) -> Vec<&'static str> {
         ("socket", agent.socket != old.agent.socket),
         ("http", node.http != old.node.http),
         ("takeover", node.takeover != old.node.takeover),
+        ("on-takeover", *on_takeover != old.on_takeover),
         ("disk", node.disk != old.node.disk),
         ("wal-limit", agent.wal_limit != old.agent.wal_limit),
     ])

@@ -32,7 +32,7 @@ pub use document::{ConfigError, Environment};
 pub(crate) use machines::machine;
 pub use machines::{JoinError, Machines};
 pub use node::{load_node, parse_node};
-pub use run::{DATA_DIR_SUFFIX, NODE_SOCKET, RunConfig};
+pub use run::{DATA_DIR_SUFFIX, NODE_SOCKET, OnTakeover, RunConfig};
 pub use seawall_destination::process_environment;
 pub use seawall_server::config::{AlertsConfig, DiskConfig, MemberConfig, NodeConfig};
 pub use security::ClientConfig;

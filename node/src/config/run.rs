@@ -1,6 +1,7 @@
 //! `seawall.yml`: a node and an agent in one process.
 
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -20,7 +21,7 @@ use super::alerts::RawAlerts;
 use super::databases::{RawDatabases, parse_databases};
 use super::destination::{RawDestination, parse_destinations};
 use super::disk::{RawDisk, bytes, parse_disk};
-use super::document::{ConfigError, Document, Environment};
+use super::document::{ConfigError, Document, Environment, line};
 use super::expand::literal;
 use super::litestream::LitestreamConfig;
 use super::machines::{Machines, RawMachine};
@@ -57,8 +58,32 @@ pub struct RunConfig {
     /// The machines that keep the databases together; `None` for a single one. [`Machines::join`] makes `node` one of
     /// them.
     pub machines: Option<Machines>,
+    /// What becomes of the application when another machine takes over.
+    pub on_takeover: OnTakeover,
     /// Keys of a `litestream.yml` that Seawall does not have.
     pub ignored: Vec<String>,
+}
+
+/// What a single machine does when another one has taken a database over.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OnTakeover {
+    /// Its application goes on, without receipts.
+    #[default]
+    Continue,
+    /// It ends its application, and exits.
+    Stop,
+}
+
+impl FromStr for OnTakeover {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "continue" => Ok(Self::Continue),
+            "stop" => Ok(Self::Stop),
+            _ => Err("write `continue` or `stop`"),
+        }
+    }
 }
 
 impl RunConfig {
@@ -142,6 +167,15 @@ impl RunConfig {
         let machines = raw.machines.as_ref();
         let machines = machines.map(|machines| Machines::parse(&document, machines, raw.secret.as_deref(), insecure));
         let machines = machines.transpose()?;
+        let on_takeover = match raw.on_takeover.as_deref() {
+            Some(raw) if machines.is_some() => {
+                let problem = "on-takeover: is for a single machine. With `machines`, nothing is taken over without \
+                               an operator: remove this key";
+                return Err(document.at(line(raw), problem));
+            }
+            Some(raw) => document.value("on-takeover", raw)?,
+            None => OnTakeover::default(),
+        };
         let agent = AgentConfig {
             cluster: machines.as_ref().map_or_else(|| vec![address.clone()], Machines::in_order),
             socket,
@@ -171,7 +205,7 @@ impl RunConfig {
             quotas: Vec::new(),
             alerts: raw.alerts.parse(&document)?,
         };
-        Ok(Self { node, agent, machines, ignored: Vec::new() })
+        Ok(Self { node, agent, machines, on_takeover, ignored: Vec::new() })
     }
 }
 
@@ -217,6 +251,11 @@ pub(super) struct RawRunFile {
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("enum" = ["auto", "manual"]))]
     takeover: Option<Written<String>>,
+    /// `stop`: when a single machine finds that another one has taken over, it ends its application with SIGTERM, and
+    /// exits. `continue`: the application goes on, but is not backed up.
+    #[serde(default, deserialize_with = "present")]
+    #[schemars(extend("enum" = ["continue", "stop"], "default" = "continue"))]
+    on_takeover: Option<Written<String>>,
     /// Whom to tell what needs attention; see docs/alerts.md.
     #[serde(default)]
     alerts: RawAlerts,

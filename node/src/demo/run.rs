@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig, Placement};
+use seawall_agent::{Agent, AgentConfig, AgentSizes, ClaimOptions, DatabaseConfig, Placement};
 use seawall_destination::InvalidDestination;
 use seawall_destination::{self as destination, DestinationOptions};
 use seawall_host::net::{Address, ChannelOptions};
@@ -116,18 +116,12 @@ async fn demonstrate(directory: &Path, seconds: u64, say: &(dyn Fn(&str) + Send 
     let agent = Agent::start(AgentConfig {
         cluster: cluster.addresses().to_vec(),
         socket: None,
-        databases: vec![DatabaseConfig {
-            path: database.clone(),
-            name: name.clone(),
-            take_over: false,
-            new_lineage: false,
-        }],
+        databases: vec![DatabaseConfig { path: database.clone(), name: name.clone(), take_over: false }],
         searches: Vec::new(),
         sizes: AgentSizes::default(),
         credentials: None,
         placement: Placement::Apart,
-        trusts_restores: false,
-        is_forced: false,
+        claims: ClaimOptions::default(),
     })
     .await?;
     let handle = agent.databases().get(&name).expect("it was configured");

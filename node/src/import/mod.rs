@@ -1,4 +1,4 @@
-//! Imports a replica of Litestream, as a lineage like any other.
+//! Imports a replica of Litestream, as a generation like any other.
 
 mod content;
 mod state;
@@ -11,15 +11,17 @@ use std::sync::Arc;
 
 use futures::{StreamExt, stream};
 use seawall_destination::{Destination, DestinationError};
+use seawall_history::GenerationId;
 use seawall_host::task;
 use seawall_host::time::UnixMillis;
 use seawall_litestream::{LtxFile, NoReplica, Replica};
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Position, Txid};
 use seawall_proto::segment::MergeError;
 use seawall_proto::state::PageVector;
-use seawall_server::restore::{DestinationSource, Listing, Progress, RestoreSource, SearchScope, SourceError};
+use seawall_server::backup::Backup;
+use seawall_server::restore::Progress;
 
 use self::content::{Content, ReadError, SegmentEnd};
 use self::state::{Changes, State};
@@ -34,6 +36,8 @@ const MAX_LISTINGS: usize = 100;
 /// What was imported.
 #[derive(Clone, Debug)]
 pub struct Imported {
+    /// The generation that the replica is in the history.
+    pub generation: GenerationId,
     /// The newest state.
     pub newest: Position,
     /// When it was captured.
@@ -61,18 +65,32 @@ pub enum ImportError {
     NoStart(String),
     /// A cluster has its own history there.
     #[error(
-        "a cluster already ships {database} to {destination}, as lineage {lineage}, and the import would be a second \
-         history of it: import to another name, such as {database}-litestream"
+        "a cluster already ships {database} to {destination}, and the import would be a second history of it: \
+         import to another name, such as {database}-litestream"
     )]
     Occupied {
         /// The database.
         database: DatabaseName,
         /// Where.
         destination: String,
-        /// The cluster's.
-        lineage: Lineage,
     },
-    /// An earlier import was of another replica.
+    /// The replica does not go on from an earlier import.
+    #[error(
+        "an earlier import to {destination} has come to txid {imported}, and this replica, which begins at txid {first}, \
+         does not continue that. It is of another database, or Litestream has begun counting again. A database has only \
+         one history: import to another name, such as {database}-2"
+    )]
+    Unrelated {
+        /// The database.
+        database: DatabaseName,
+        /// Where.
+        destination: String,
+        /// The last transaction of the earlier import.
+        imported: Txid,
+        /// The oldest state of the replica.
+        first: Txid,
+    },
+    /// An earlier import has another state with the same txid.
     #[error(
         "an earlier import to {destination} has another state at txid {txid}: import to another name than {database}"
     )]
@@ -87,9 +105,6 @@ pub enum ImportError {
     /// A place could not be read or written.
     #[error(transparent)]
     Place(#[from] DestinationError),
-    /// The destination cannot be listed.
-    #[error(transparent)]
-    Listing(#[from] SourceError),
     /// A segment could not be made.
     #[error("cannot write a file as a segment: {0}")]
     Segment(#[from] io::Error),
@@ -116,8 +131,8 @@ pub async fn import(
     progress: &dyn Progress,
 ) -> Result<Imported, ImportError> {
     let replica = Replica::default();
-    let listing = DestinationSource::new(Arc::clone(&destination), database.clone()).list(SearchScope::Wide).await?;
-    let mut import = Import { source, destination, database, progress, replica, listings: 0, listing, course: None };
+    let backup = Backup::read(&*destination, &database).await?;
+    let mut import = Import { source, destination, database, progress, replica, listings: 0, backup, course: None };
     import.list().await?;
     import.run().await
 }
@@ -131,7 +146,7 @@ struct Import<'a> {
     /// How often it was listed.
     listings: usize,
     /// What the destination had before.
-    listing: Listing,
+    backup: Backup,
     course: Option<Course>,
 }
 
@@ -204,9 +219,9 @@ impl Import<'_> {
         let Some(Course { state, writer, oldest, since, states }) = self.course else {
             return Err(ImportError::NoStart(self.source.url().to_owned()));
         };
-        let newest = state.position(writer.lineage());
+        let (generation, newest) = (writer.generation(), state.position());
         let created = writer.finish(self.progress).await?;
-        Ok(Imported { newest, time: UnixMillis(state.time_ms), oldest, since, states, created, lost })
+        Ok(Imported { generation, newest, time: UnixMillis(state.time_ms), oldest, since, states, created, lost })
     }
 
     /// Skips a file; others may replace it.
@@ -255,15 +270,17 @@ impl Import<'_> {
                 Course { state: State { time_ms, ..state }, states: course.states + 1, ..course }
             }
             None => {
-                let target = Target::choose(&self.listing, self.source.url(), &state);
+                let target = Target::choose(&self.backup, self.source.url(), &state).map_err(|imported| {
+                    let (database, destination) = (self.database.clone(), self.destination.url().to_owned());
+                    ImportError::Unrelated { database, destination, imported, first: state.txid }
+                })?;
                 let writer = Writer::new(Arc::clone(&self.destination), self.database.clone(), target);
                 let (oldest, since) = (state.txid, UnixMillis(state.time_ms));
                 Course { state, writer, oldest, since, states: 1 }
             }
         };
         let course = self.course.insert(course);
-        let snapshot = course.snapshot(&course.state, &changes, content);
-        course.writer.write(snapshot).await
+        course.writer.write(snapshot(&course.state, &changes, content)).await
     }
 
     /// Imports the snapshots of the states from the one that was reached to the one before `until`, to which `next`
@@ -305,8 +322,7 @@ impl Import<'_> {
                 self.give_up(index, &"it contradicts the files around it");
                 continue;
             }
-            let snapshot = course.snapshot(&state, &changes, content);
-            course.writer.write(snapshot).await?;
+            course.writer.write(snapshot(&state, &changes, content)).await?;
             if let Some((changes, checksum, content)) = within {
                 course.write(Some(&state), changes, checksum, content.clone()).await?;
                 course.states += 1;
@@ -316,15 +332,14 @@ impl Import<'_> {
     }
 }
 
-impl Course {
-    /// The object of a snapshot that has this state.
-    fn snapshot(&self, state: &State, changes: &Changes, content: Content) -> Object {
-        let empty = Position { lineage: self.writer.lineage(), ..Position::default() };
-        let (last, page_count) = (state.txid, changes.header.page_count);
-        let end = SegmentEnd { page_count, time_ms: state.time_ms, checksum: state.checksum(), digest: changes.digest };
-        Object::new(empty, last, changes.header.page_size, end, content)
-    }
+/// The object of a snapshot that has this state.
+fn snapshot(state: &State, changes: &Changes, content: Content) -> Object {
+    let (last, page_count) = (state.txid, changes.header.page_count);
+    let end = SegmentEnd { page_count, time_ms: state.time_ms, checksum: state.checksum(), digest: changes.digest };
+    Object::new(Position::default(), last, changes.header.page_size, end, content)
+}
 
+impl Course {
     /// Writes the changes behind the state `from`, or the one that was reached.
     async fn write(
         &mut self,
@@ -333,7 +348,7 @@ impl Course {
         checksum: Checksum,
         content: Content,
     ) -> Result<(), ImportError> {
-        let before = from.unwrap_or(&self.state).position(self.writer.lineage());
+        let before = from.unwrap_or(&self.state).position();
         let Changes { header, digest, .. } = *changes;
         let time_ms = header.time_ms.max(self.state.time_ms);
         let end = SegmentEnd { page_count: header.page_count, time_ms, checksum, digest };

@@ -2,7 +2,7 @@
 
 use seawall_litestream::LtxHeader;
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Lineage, PageNumber, Position, Txid};
+use seawall_proto::position::{PageNumber, Position, Txid};
 use seawall_proto::state::{MisfitError, PageVector};
 
 /// What an LTX file changes.
@@ -28,9 +28,9 @@ impl State {
         self.pages.sum()
     }
 
-    /// Its place in a lineage.
-    pub(super) fn position(&self, lineage: Lineage) -> Position {
-        Position { lineage, txid: self.txid, checksum: self.checksum() }
+    /// Its place in the history.
+    pub(super) fn position(&self) -> Position {
+        Position { txid: self.txid, checksum: self.checksum() }
     }
 
     /// The checksum that the changes lead to.

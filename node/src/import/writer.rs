@@ -1,4 +1,4 @@
-//! Creates the objects of an imported lineage, so that nothing can be restored before everything can.
+//! Creates the objects of an import, so that nothing can be restored before everything can.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::future::Future;
@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::TryStreamExt;
-use prost::Message;
 use seawall_destination::{Creation, Destination, DestinationError};
+use seawall_history::GenerationId;
 use seawall_host::task::{self, JoinHandle};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::object_name::{Level, ObjectName, origin_name};
-use seawall_proto::position::{Lineage, PageSize, Position, Txid};
+use seawall_proto::object_name::{Level, ObjectName};
+use seawall_proto::position::{PageSize, Position, Txid};
 use seawall_proto::segment::{SegmentHeader, SegmentKind, concat};
+use seawall_server::fanout::start_import;
 use seawall_server::restore::Progress;
 
 use super::ImportError;
@@ -26,6 +27,7 @@ const JOINED_BYTES: usize = 4 << 20;
 
 /// An object that is made from one file.
 pub(super) struct Object {
+    /// Its start is 0: see [`Writer::path`].
     name: ObjectName,
     header: SegmentHeader,
     end: SegmentEnd,
@@ -35,15 +37,15 @@ pub(super) struct Object {
 impl Object {
     /// One that leads from the state `before` to the transaction `last`; a snapshot if that is the empty database.
     pub(super) fn new(before: Position, last: Txid, page_size: PageSize, end: SegmentEnd, content: Content) -> Self {
-        let Position { lineage, txid, checksum: checksum_before } = before;
+        let Position { txid, checksum: checksum_before } = before;
         let first = txid.next();
         let (level, kind) = match txid {
             Txid::NONE => (Level::Snapshot, SegmentKind::Squashed),
             _ if first == last => (Level::Log, SegmentKind::Log),
             _ => (Level::One, SegmentKind::Squashed),
         };
-        let name = ObjectName { lineage, level, first, last, checksum_after: end.checksum, base: None };
-        let header = SegmentHeader { page_size, lineage, first, last, checksum_before, kind };
+        let name = ObjectName { level, first, last, start: 0, checksum_after: end.checksum };
+        let header = SegmentHeader { page_size, first, last, checksum_before, kind };
         Self { name, header, end, content }
     }
 }
@@ -56,12 +58,13 @@ struct Joined {
     bytes: usize,
 }
 
-/// Creates the objects of one lineage.
+/// Creates the objects of one import.
 pub(super) struct Writer {
     destination: Arc<dyn Destination>,
     database: DatabaseName,
     target: Target,
-    is_introduced: bool,
+    /// The number of its start at the destination. An import that has nothing to add writes none.
+    start: Option<u64>,
     joined: Joined,
     creations: VecDeque<JoinHandle<Result<Creation, DestinationError>>>,
     snapshots: Vec<Object>,
@@ -76,7 +79,7 @@ impl Writer {
             destination,
             database,
             target,
-            is_introduced: false,
+            start: None,
             joined: Joined::default(),
             creations: VecDeque::new(),
             snapshots: Vec::new(),
@@ -85,9 +88,9 @@ impl Writer {
         }
     }
 
-    /// The lineage's id.
-    pub(super) fn lineage(&self) -> Lineage {
-        self.target.lineage
+    /// The generation that it writes.
+    pub(super) fn generation(&self) -> GenerationId {
+        self.target.generation
     }
 
     /// Makes sure that the destination will have an object. Snapshots wait for [`Writer::finish`].
@@ -108,8 +111,7 @@ impl Writer {
             return Ok(());
         }
         let segment = content.segment(header, end);
-        let path = format!("{}/{name}", self.database);
-        let destination = Arc::clone(&self.destination);
+        let (destination, path) = (Arc::clone(&self.destination), self.path(name).await?);
         if !content.is_kept() {
             let size_hint = Some(content.len());
             return self.create(async move { destination.create_streaming(&path, size_hint, segment).await }).await;
@@ -145,12 +147,16 @@ impl Writer {
         progress.planned(self.snapshots.iter().map(|snapshot| snapshot.content.len()).sum());
         for snapshot in std::mem::take(&mut self.snapshots).into_iter().rev() {
             let Object { name, header, end, content } = snapshot;
-            let (destination, path) = (Arc::clone(&self.destination), format!("{}/{name}", self.database));
+            let (destination, path) = (Arc::clone(&self.destination), self.path(name).await?);
             let segment = content.segment(header, end);
             let size_hint = Some(u64::from(end.page_count) * u64::from(header.page_size.bytes()));
             self.create(async move { destination.create_streaming(&path, size_hint, segment).await }).await?;
             self.wait_for_creations(0).await?;
             progress.read(content.len());
+        }
+        if self.start.is_some() {
+            // A cluster that has taken over meanwhile may have gone on without some of the objects.
+            self.hold_start().await?;
         }
         Ok(self.created)
     }
@@ -160,7 +166,7 @@ impl Writer {
         let Joined { segments, ends, .. } = std::mem::take(&mut self.joined);
         let Some((name, _)) = ends else { return Ok(()) };
         let (parts, _) = task::blocking(move || concat(segments)).await??;
-        let (destination, path) = (Arc::clone(&self.destination), format!("{}/{name}", self.database));
+        let (destination, path) = (Arc::clone(&self.destination), self.path(name).await?);
         self.create(async move { destination.create(&path, parts).await }).await
     }
 
@@ -168,25 +174,28 @@ impl Writer {
         &mut self,
         creation: impl Future<Output = Result<Creation, DestinationError>> + Send + 'static,
     ) -> Result<(), ImportError> {
-        if !self.is_introduced {
-            self.record_origin().await?;
-            self.is_introduced = true;
-        }
         self.wait_for_creations(CREATIONS_AT_ONCE - 1).await?;
         self.creations.push_back(task::spawn(creation));
         Ok(())
     }
 
-    /// Records where the lineage comes from.
-    async fn record_origin(&self) -> Result<(), ImportError> {
-        if let Some(lineage) = self.target.of_cluster {
-            let (database, destination) = (self.database.clone(), self.destination.url().to_owned());
-            return Err(ImportError::Occupied { database, destination, lineage });
-        }
-        let name = format!("{}/{}", self.database, origin_name(self.target.lineage));
-        let origin = Bytes::from(self.target.origin.encode_to_vec());
-        self.destination.create(&name, vec![origin]).await?;
-        Ok(())
+    /// Where the object with this `name` goes. The import starts at the destination before its first object.
+    async fn path(&mut self, name: ObjectName) -> Result<String, ImportError> {
+        let start = match self.start {
+            Some(start) => start,
+            None => self.hold_start().await?,
+        };
+        self.start = Some(start);
+        Ok(format!("{}/{}", self.database, ObjectName { start, ..name }))
+    }
+
+    /// Makes sure that the highest record is a start of this import, and returns its number.
+    async fn hold_start(&self) -> Result<u64, ImportError> {
+        let start = start_import(&*self.destination, &self.database, self.target.generation, &self.target.holder);
+        start.await?.ok_or_else(|| ImportError::Occupied {
+            database: self.database.clone(),
+            destination: self.destination.url().to_owned(),
+        })
     }
 
     /// Waits until no more than `most` objects are being created.

@@ -11,8 +11,8 @@ use seawall_host::time::{self, Instant};
 use seawall_node::destination::FileDestination;
 use seawall_node::node::NodeSizes;
 use seawall_node::restore::{DestinationSource, Outcome, RestoreOptions, Silent, restore};
-use seawall_proto::object_name::{Level, ObjectName, origin_name};
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::object_name::{Level, ObjectName};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1;
 use testkit::history::History;
 
@@ -124,8 +124,8 @@ async fn until_gone_from_logs(cluster: &Cluster, txid: u64) {
     until("the log to drop what is at all destinations", || {
         let mut nodes = cluster.nodes.iter().flatten();
         nodes.all(|node| {
-            let lineage = node.replica().database(&name).map_or(0, |database| database.head.lineage);
-            node.replica().held_after(&name, Lineage(lineage)) >= Txid(txid)
+            let incarnation = node.replica().database(&name).map_or(0, |database| database.head.incarnation);
+            node.replica().held_after(&name, Incarnation(incarnation)) >= Txid(txid)
         })
     })
     .await;
@@ -196,7 +196,7 @@ async fn where_nobody_has_it_any_more_a_fresh_snapshot_makes_the_newest_restorab
     cluster.wait(2, is_told).await;
     for folder in PLACES {
         assert_eq!(newest_from(&cluster, folder).await, Ok(Txid(120)));
-        let snapshots = objects(&cluster, folder).into_keys().filter(|name| name.contains("/snapshot/"));
+        let snapshots = objects(&cluster, folder).into_keys().filter(|name| name.contains("@snapshot/"));
         assert_eq!(snapshots.count(), 1, "one is enough");
     }
 }
@@ -245,21 +245,20 @@ async fn what_is_deleted_from_a_directory_is_back_before_the_next_verification_i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_another_cluster_left_is_said_and_neither_judged_nor_touched() {
+async fn what_was_left_behind_is_neither_judged_nor_touched() {
     let cluster = Cluster::start(&destinations(""), NodeSizes::default()).await;
     ship_in_steps(&cluster, &History::random(20, 7), 0, 20).await;
-    let left = path(&cluster, "a", "@5/0/0000000000000001-0000000000000002-00000000000000ff.seg");
-    fs::create_dir_all(left.parent().unwrap()).unwrap();
+    // It is of a start before the cluster's own.
+    let left = path(&cluster, "a", "@0/0000000000000001-0000000000000002-00000001-00000000000000ff.seg");
     fs::write(&left, "no segment").unwrap();
     // A verification that is under way may have listed the objects before.
-    cluster.wait(0, |status| found(status, "a").problems > 0).await;
-    for _ in 0..2 {
+    for _ in 0..3 {
         let before = found(&cluster.wait(0, |_| true).await, "a").time_ms;
         let status = cluster.wait(0, |status| found(status, "a").time_ms > before).await;
         let found = found(&status, "a");
-        assert_eq!((found.damaged, found.problems), (0, 1));
-        assert!(found.text.contains("5: last commit at a time that cannot be read"), "{}", found.text);
+        assert_eq!((found.damaged, found.problems), (0, 0), "{}", found.text);
     }
+    assert_eq!(newest_from(&cluster, "a").await, Ok(Txid(20)));
     assert_eq!(fs::read(&left).unwrap(), b"no segment");
 }
 
@@ -293,31 +292,32 @@ async fn commits_that_only_a_destination_still_has_are_a_problem_although_nobody
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_cluster_that_goes_on_at_the_same_place_is_noticed() {
+async fn objects_of_a_later_start_are_noticed_although_its_records_are_missing() {
     let history = History::random(40, 7);
     let cluster = Cluster::start(&destinations(""), NodeSizes::default()).await;
     ship_in_steps(&cluster, &history, 0, 20).await;
-    let other = Cluster::start(&destinations(""), NodeSizes::default()).await;
-    ship_in_steps(&other, &history, 0, 10).await;
-    until("its upload", || !objects(&other, "a").is_empty()).await;
-    for (name, content) in objects(&other, "a") {
-        let path = path(&cluster, "a", &name);
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, content).unwrap();
+    let (name, content) = History { start: 9, ..History::random(10, 8) }.log(1, 10);
+    fs::write(path(&cluster, "a", &name.to_string()), content).unwrap();
+    cluster.wait(0, |status| found(status, "a").problems > 0).await;
+    // Neither repairs nor later uploads hide it.
+    cluster.ship_at_once(&history, 40).await;
+    let mut status = cluster.wait(0, |status| found(status, "b").txid == 40).await;
+    for _ in 0..2 {
+        let before = found(&status, "a").time_ms;
+        status = cluster.wait(0, |status| found(status, "a").time_ms > before).await;
+        assert!(found(&status, "a").problems > 0 && found(&status, "b").problems == 0, "{status:?}");
     }
-    ship_in_steps(&cluster, &history, 20, 40).await;
-    let status = cluster.wait(0, |status| found(status, "a").problems > 0).await;
-    assert!(found(&status, "a").text.contains("another cluster has also uploaded"), "{:?}", found(&status, "a"));
-    assert_eq!(found(&status, "b").problems, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_origin_is_replaced() {
-    let cluster = Cluster::start(&destinations(""), NodeSizes::default()).await;
-    ship_in_steps(&cluster, &History::random(10, 7), 0, 10).await;
-    let lineage = objects(&cluster, "a").keys().next().unwrap().parse::<ObjectName>().unwrap().lineage;
-    let origin = path(&cluster, "a", &origin_name(lineage));
-    let before = fs::read(&origin).unwrap();
-    fs::remove_file(&origin).unwrap();
-    until("the origin is back", || fs::read(&origin).is_ok_and(|now| now == before)).await;
+async fn lost_records_are_replaced_with_the_next_upload() {
+    let (cluster, history) = (Cluster::start(&destinations(""), NodeSizes::default()).await, History::random(20, 7));
+    ship_in_steps(&cluster, &history, 0, 10).await;
+    let records = path(&cluster, "a", "@generations");
+    fs::remove_dir_all(&records).unwrap();
+    assert_eq!(newest_from(&cluster, "a").await, Ok(Txid(10)));
+    ship_in_steps(&cluster, &history, 10, 20).await;
+    assert!(records.exists());
+    assert_eq!(newest_from(&cluster, "a").await, Ok(Txid(20)));
+    cluster.wait(0, |status| (found(status, "a").txid, found(status, "a").problems) == (20, 0)).await;
 }

@@ -139,8 +139,7 @@ fn a_damaged_object_is_named_and_another_source_is_not_blamed() {
     let (cluster, database) = Cluster::shipping("");
     application::write(&database, 1, Some(100));
     cluster.sync_until_done("app", "all", TIMEOUT);
-    let lineages = fs::read_dir(cluster.path("one").join("app")).unwrap().flatten();
-    let directory = lineages.map(|entry| entry.path().join("0")).find(|level| level.is_dir()).unwrap();
+    let directory = cluster.path("one/app/@0");
     let object = fs::read_dir(&directory).unwrap().flatten().map(|entry| entry.path()).next().unwrap();
     let mut bytes = fs::read(&object).unwrap();
     let middle = bytes.len() / 2;

@@ -68,7 +68,8 @@ fn restores_from_a_directory_and_says_so_in_json() {
     let restored = std::fs::read(directory.path().join("new.db")).unwrap();
     assert!(restored == history.states[30].file());
     let expected = serde_json::json!({
-        "database": "app", "lineage": "1", "txid": 30, "checksum": history.states[30].checksum().to_string(),
+        "database": "app", "generation": "0000000000000002", "txid": 30,
+        "checksum": history.states[30].checksum().to_string(),
         "time": "2023-11-14T22:13:50.000Z", "size_bytes": restored.len(),
         "sources": [format!("file://{}/backups/app", directory.path().display())],
     });
@@ -78,7 +79,7 @@ fn restores_from_a_directory_and_says_so_in_json() {
     let output =
         seawall(directory.path(), &["restore", "-o", "old.db", "--timestamp", "2023-11-14T23:13:35.999+01:00", &url]);
     assert!(output.status.success(), "{}", stderr(&output));
-    assert!(stdout(&output).contains("lineage 1 txid 15 checksum"), "{}", stdout(&output));
+    assert!(stdout(&output).contains("old.db: txid 15 checksum"), "{}", stdout(&output));
     assert!(std::fs::read(directory.path().join("old.db")).unwrap() == history.states[15].file());
 
     let output = seawall(directory.path(), &["restore", "--txid", "20", "--dry-run", "--json", &url]);
@@ -312,14 +313,15 @@ fn history_lists_what_can_be_restored_and_what_is_lost() {
     let size = |name: ObjectName| directory.path().join("backups/app").join(name.to_string()).metadata().unwrap().len();
     let logs = size(history.log(1, 8).0) + size(history.log(21, 30).0);
     let expected = format!(
-        "app lineage 1\n  \
+        "app: the newest state is txid 30 of generation 0000000000000002\n  \
          txid 1 to 8, every transaction, of 2023-11-14T22:13:21.000Z to 2023-11-14T22:13:28.000Z\n  \
          lost: txid 9 to 11, 3 transactions\n  \
          txid 12 of 2023-11-14T22:13:32.000Z\n  \
          txid 20 to 30, every transaction, of 2023-11-14T22:13:40.000Z to 2023-11-14T22:13:50.000Z\n  \
          level 0 in {url}: 2 objects, {logs} bytes\n  \
          level 1 in {url}: 1 object, {} bytes\n  \
-         snapshots in {url}: 1 object, {} bytes\n",
+         snapshots in {url}: 1 object, {} bytes\n  \
+         generation 0000000000000002: up to txid 30\n",
         size(history.squashed(Level::One, 13, 20).0),
         size(history.snapshot(12).0),
     );
@@ -327,17 +329,47 @@ fn history_lists_what_can_be_restored_and_what_is_lost() {
 
     let output = seawall(directory.path(), &["history", "--json", &url]);
     let json: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!((&json["database"], &json["newest"]), (&serde_json::json!("app"), &serde_json::Value::Null));
-    let lineage = &json["lineages"][0];
-    assert_eq!(lineage["gaps"], serde_json::json!([{ "first": 9, "last": 11 }]));
+    let checksum = history.states[30].checksum().to_string();
+    let newest = serde_json::json!({ "generation": "0000000000000002", "txid": 30, "checksum": checksum });
+    assert_eq!((&json["database"], &json["newest"]), (&serde_json::json!("app"), &newest));
+    assert_eq!(json["gaps"], serde_json::json!([{ "first": 9, "last": 11 }]));
     let range = serde_json::json!({ "first": 20, "last": 30, "states": 11,
         "from": "2023-11-14T22:13:40.000Z", "to": "2023-11-14T22:13:50.000Z" });
-    assert_eq!(lineage["ranges"][2], range);
-    assert_eq!(lineage["levels"][0]["objects"], 2);
+    assert_eq!(json["ranges"][2], range);
+    assert_eq!(json["levels"][0]["objects"], 2);
 
     fails(&seawall(directory.path(), &["history", "file://backups/nope"]), 1, "has no backup of nope");
     fails(&seawall(directory.path(), &["history", "seawall://127.0.0.1:1/app"]), 1, "no node could answer");
     fails(&seawall(directory.path(), &["history"]), 2, "SOURCE");
+}
+
+#[test]
+fn history_shows_what_a_generation_left_behind_and_how_to_restore_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path();
+    let old = History::random(25, 5);
+    let mut new = old.continued(4, 20);
+    (1..=2).for_each(|fill| new.commit(&[1], old.states[20].page_count, fill));
+    upload(path, &[old.log(1, 20), old.log(21, 25), new.log(21, 22)]);
+    let shown = stdout(&seawall(path, &["history", "file://backups/app"]));
+    let generations = "  generation 0000000000000002: up to txid 20\n  generation 0000000000000004: txid 21 to 22\n";
+    assert!(shown.contains(generations) && shown.contains("  left behind: txid 21 to 25, "), "{shown}");
+    let json = seawall(path, &["history", "--json", "file://backups/app"]);
+    let json: serde_json::Value = serde_json::from_slice(&json.stdout).unwrap();
+    assert_eq!(json["left_behind"], serde_json::json!([{ "generation": "0000000000000002", "first": 21, "last": 25 }]));
+
+    let restore = |command: &str| {
+        let rest = ["--force", "--json", "-o", "x.db", "file://backups/app"];
+        let output = seawall(path, &command.split(' ').skip(1).chain(rest).collect::<Vec<_>>());
+        assert!(output.status.success(), "{}", stderr(&output));
+        let json: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        (json["generation"].as_str().unwrap().to_owned(), std::fs::read(path.join("x.db")).unwrap())
+    };
+    assert!(restore("seawall restore") == ("0000000000000004".to_owned(), new.states[22].file()));
+    assert!(restore(shown.split('`').nth(1).unwrap()) == ("0000000000000002".to_owned(), old.states[25].file()));
+    let of = |generation| seawall(path, &["restore", "--dry-run", "--generation", generation, "file://backups/app"]);
+    fails(&of("0000000000000003"), 1, "has nothing of generation 0000000000000003");
+    fails(&of("2"), 2, "`seawall history` lists them");
 }
 
 #[test]

@@ -46,8 +46,7 @@ async fn reach(cluster: &Cluster, goal: Goal) {
 
 /// The names of all objects at a destination.
 fn objects(cluster: &Cluster, destination: &str) -> Vec<String> {
-    let lineages = fs::read_dir(cluster.directory.path().join(destination).join("app")).into_iter().flatten();
-    let listed = lineages.flat_map(|entry| fs::read_dir(entry.unwrap().path().join("0")).into_iter().flatten());
+    let listed = fs::read_dir(cluster.directory.path().join(destination).join("app/@0")).into_iter().flatten();
     listed.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
 }
 

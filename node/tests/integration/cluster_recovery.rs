@@ -145,7 +145,7 @@ fn a_node_that_is_behind_the_destinations_goes_on_past_them() {
         cluster.kill_node(index);
     }
     application::write(&database, SEED, Some(20));
-    assert!(cluster.sync_until_done("app", "all", TIMEOUT) > before + 1);
+    assert!(cluster.sync_until_done("app", "all", TIMEOUT) > before);
     compare(&cluster, &database);
     // What the other nodes had acknowledged can still be restored.
     let lost = format!("file://{}/app", cluster.path("one").display());
@@ -163,7 +163,7 @@ fn a_node_that_is_behind_the_destinations_goes_on_past_them() {
 fn advance(destination: &Path, txids: u64) -> u64 {
     let folder = destination.join("app");
     let entries = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path());
-    let files = entries(folder.clone()).flat_map(entries).flat_map(entries);
+    let files = entries(folder.clone()).flat_map(entries);
     let names = files.filter_map(|path| path.strip_prefix(&folder).ok()?.to_str()?.parse::<ObjectName>().ok());
     let newest = names.filter(|name| name.level == Level::Log).max_by_key(|name| name.last).unwrap();
     let bytes = fs::read(folder.join(newest.to_string())).unwrap();
@@ -194,17 +194,18 @@ fn a_node_that_has_missed_very_many_commits_skips_their_txids() {
     assert_eq!(advance(&cluster.path("one"), MISSED), last);
     stdout(&recover(&cluster, 0, &["--yes"]));
     cluster.start_node_again(0);
+    // The file has the content of the newest state, so the skip ends at its txid.
+    wait_for("the skip", TIMEOUT, || cluster.sync_until_done("app", "all", TIMEOUT) == last + MISSED);
     application::write(&database, SEED, Some(20));
-    assert!(cluster.sync_until_done("app", "all", TIMEOUT) > last + MISSED + 1);
     compare(&cluster, &database);
 
     let [ahead, other] = ["one", "two"].map(|name| format!("file://{}/app", cluster.path(name).display()));
     let at = |source: &str, txid: u64| cluster.restore(source, &["--txid", &txid.to_string()]);
     for source in [&other, &format!("seawall://{}/app", cluster.address(0))] {
-        assert_eq!(application::read_commits(&at(source, last + MISSED + 1).unwrap()), 20);
+        assert_eq!(application::read_commits(&at(source, last + MISSED).unwrap()), 20);
     }
     let refusal = at(&other, last + 5).unwrap_err();
-    assert!(refusal.contains(&format!("it skipped from txid {last} to {}", last + MISSED + 1)), "{refusal}");
+    assert!(refusal.contains(&format!("the nearest that can are {last} and {}", last + MISSED)), "{refusal}");
     at(&ahead, last + 5).unwrap();
     for source in [&ahead, &other] {
         stdout(&seawall(["verify", "--deep", source]));
@@ -222,11 +223,11 @@ fn the_older_state_of_a_recovered_node_does_not_become_the_newest_at_destination
     let node = cluster.address(0);
     wait_for("the status says why nothing is uploaded", TIMEOUT, || {
         let status = seawall(["status", "--cluster", &node]);
-        String::from_utf8_lossy(&status.stdout).contains(&format!(" has txid {last}, which the cluster lost"))
+        String::from_utf8_lossy(&status.stdout).contains(&format!(" has txid {last} of app, which the cluster lost"))
     });
-    let older =
-        seawall(["restore", "-o", cluster.path("older.db").to_str().unwrap(), &format!("seawall://{node}/app")]);
-    assert!(String::from_utf8_lossy(&older.stderr).contains("but destination one has them"), "{older:?}");
+    // The node knows that it may lag, so it gives what the destinations have.
+    let newest = cluster.restore(&format!("seawall://{node}/app"), &[]).unwrap();
+    assert_eq!(application::read_commits(&newest), 10);
 
     // The database's file is lost too.
     let restored = cluster.restore(&format!("file://{}/app", cluster.path("one").display()), &[]).unwrap();
@@ -392,7 +393,7 @@ fn the_destinations_tell_a_new_cluster_that_a_database_had_moved() {
     cluster.start_node_again(0);
     cluster.move_database(old.clone());
     cluster.start_agent();
-    says(&cluster, "agent", &format!("{}, but this file ", moved.display()));
+    says(&cluster, "agent", &format!("{}. The file ", moved.display()));
     cluster.take_agent().kill();
     // As the message says.
     let source = format!("seawall://{}/app", cluster.address(0));
@@ -424,7 +425,7 @@ fn a_copy_from_before_one_loss_is_still_out_of_date_after_the_next() {
     cluster.start_node_again(0);
     cluster.move_database(old);
     cluster.start_agent();
-    says(&cluster, "agent", &format!("{}, but this file ", moved.display()));
+    says(&cluster, "agent", &format!("{}. The file ", moved.display()));
     cluster.take_agent().kill();
     cluster.move_database(moved.clone());
     cluster.start_agent();
@@ -437,21 +438,14 @@ fn a_copy_that_was_refused_does_not_become_the_newest_by_the_loss_of_the_cluster
     let (old, moved) = ship_and_move(&mut cluster);
     cluster.move_database(old);
     cluster.start_agent();
-    says(&cluster, "agent", " s behind");
-    // Only the agent knows, as with a copy that was never followed.
-    for destination in ["one", "two"] {
-        for lineage in fs::read_dir(cluster.path(destination).join("app")).unwrap() {
-            let lineage = lineage.unwrap().path();
-            if !lineage.ends_with("@generations") {
-                fs::remove_dir_all(lineage.join("handovers")).unwrap();
-            }
-        }
-    }
+    says(&cluster, "agent", "does not continue the newest state");
 
     lose_and_recover(&mut cluster);
+    // Only the agent knows now that there was a history.
+    ["one/app", "two/app"].iter().for_each(|backups| fs::remove_dir_all(cluster.path(backups)).unwrap());
     cluster.start_node_again(0);
     wait_for("the new cluster refuses it too", TIMEOUT, || {
-        cluster.sync("app", "quorum", "1s").unwrap_err().contains("was last shipped from another file")
+        cluster.sync("app", "quorum", "1s").unwrap_err().contains("an earlier cluster refused")
     });
     cluster.take_agent().kill();
     cluster.move_database(moved.clone());

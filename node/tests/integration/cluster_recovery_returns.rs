@@ -2,10 +2,10 @@
 //! processes.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::cluster_recovery::{SEED, compare, first_node_behind, recover, refused, says};
+use crate::cluster_recovery::{SEED, compare, first_node_behind, recover};
 use crate::support::copies::assert_refused;
 use crate::support::{Cluster, application, stdout, wait_for};
 
@@ -26,40 +26,77 @@ fn recovered_from_before_a_move() -> (Cluster, PathBuf, PathBuf) {
     cluster.take_agent().terminate(TIMEOUT);
     cluster.kill_node(1);
     cluster.kill_node(2);
-    // A cluster whose clocks were ahead has left a lineage with a higher id.
-    let foreign = ["one", "two"].map(|place| cluster.path(place).join("app/@7fffffffffffffff"));
-    for lineage in &foreign {
-        fs::create_dir_all(lineage.join("0")).unwrap();
-        fs::write(lineage.join("0/0000000000000001-0000000000000001-00000000000000ff.seg"), "").unwrap();
-    }
     stdout(&recover(&cluster, 0, &["--yes"]));
-    foreign.iter().for_each(|lineage| fs::remove_dir_all(lineage).unwrap());
     cluster.start_node_again(0);
     (cluster, old, moved)
+}
+
+fn commits_at_the_first_destination(cluster: &Cluster) -> i64 {
+    application::read_commits(&cluster.restore(&format!("file://{}/app", cluster.path("one").display()), &[]).unwrap())
+}
+
+/// Starts the node with this `index`, which is the only member of its cluster, ships five more commits, and kills it again.
+fn ship_alone(cluster: &mut Cluster, index: usize, database: &Path) {
+    cluster.start_node_again(index);
+    application::write(database, SEED, Some(5));
+    cluster.start_agent();
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    cluster.take_agent().kill();
+    cluster.kill_node(index);
+}
+
+/// Checks that the nodes that are running acknowledge commits, but are told that they were given up.
+fn assert_given_up(cluster: &mut Cluster, database: &Path) {
+    let before = commits_at_the_first_destination(cluster);
+    application::write(database, SEED, Some(5));
+    cluster.start_agent();
+    cluster.sync_until_done("app", "quorum", TIMEOUT);
+    for destination in ["one", "two"] {
+        wait_for("the refusal", TIMEOUT, || {
+            cluster.sync("app", destination, "1s").unwrap_err().contains("has given up these nodes")
+        });
+    }
+    assert_eq!(commits_at_the_first_destination(cluster), before);
 }
 
 #[test]
 fn the_destinations_tell_a_node_that_was_behind_that_a_database_had_moved() {
     let (mut cluster, old, moved) = recovered_from_before_a_move();
-    let away = |name: &str| cluster.path(&format!("{name}-away"));
-    let places = ["one", "two"].map(|name| (cluster.path(name), away(name)));
-    places.iter().for_each(|(place, away)| fs::rename(place, away).unwrap());
-    cluster.move_database(old.clone());
-    cluster.start_agent();
-    says(&cluster, "agent", "this file may be out of date");
-    cluster.take_agent().kill();
-    places.iter().for_each(|(place, away)| fs::rename(away, place).unwrap());
-
     let without_note = cluster.path("plain.db");
     application::write(&old, SEED, Some(0));
     fs::write(&without_note, fs::read(&old).unwrap()).unwrap();
     for copy in [old, without_note] {
         let refusal = assert_refused(&mut cluster, &copy);
-        assert!(refusal.contains(&format!("{}, ", moved.display())), "{refusal}");
+        assert!(refusal.contains(&format!("{}. The file ", moved.display())), "{refusal}");
     }
     application::write(&moved, SEED, Some(5));
     cluster.move_database(moved.clone());
     cluster.start_agent();
+    compare(&cluster, &moved);
+}
+
+#[test]
+fn an_old_file_that_is_claimed_while_the_destinations_are_away_is_not_uploaded() {
+    let (mut cluster, old, moved) = recovered_from_before_a_move();
+    let places = ["one", "two"].map(|name| (cluster.path(name), cluster.path(&format!("{name}-away"))));
+    places.iter().for_each(|(place, away)| fs::rename(place, away).unwrap());
+    application::write(&old, SEED, Some(1));
+    cluster.move_database(old);
+    cluster.start_agent();
+    cluster.sync_until_done("app", "quorum", TIMEOUT);
+    places.iter().for_each(|(place, away)| fs::rename(away, place).unwrap());
+    let mut refusal = String::new();
+    wait_for("the refusal", TIMEOUT, || {
+        refusal = cluster.sync("app", "all", "1s").unwrap_err();
+        refusal.contains("--make-newest ")
+    });
+    assert_eq!(commits_at_the_first_destination(&cluster), 10);
+    cluster.take_agent().terminate(TIMEOUT);
+
+    // The cluster has taken the old file for the newest, so the right one has to be chosen.
+    let refusal = assert_refused(&mut cluster, &moved);
+    let generation = &refusal.rsplit_once("--make-newest ").unwrap().1[..16];
+    cluster.start_agent_with(&["--make-newest", generation]);
     compare(&cluster, &moved);
 }
 
@@ -81,29 +118,21 @@ fn destinations_refuse_the_nodes_that_were_given_up() {
     cluster.kill_node(1);
     cluster.kill_node(2);
     fs::rename(cluster.path("one"), cluster.path("away")).unwrap();
-    refused(&recover(&cluster, 0, &["--yes"]), "mount it again");
+    let output = recover(&cluster, 0, &["--yes"]);
+    assert!(
+        output.status.success() && String::from_utf8_lossy(&output.stderr).contains("mount it again"),
+        "{output:?}"
+    );
     fs::rename(cluster.path("away"), cluster.path("one")).unwrap();
     // The other one is lost, and begins empty.
     fs::remove_dir_all(cluster.path("two").join("app")).unwrap();
-    stdout(&recover(&cluster, 0, &["--yes"]));
+    ship_alone(&mut cluster, 0, &database);
+    assert_eq!(commits_at_the_first_destination(&cluster), 15);
 
-    // They return before the recovered node has started, so nobody can tell them.
+    // They return while the recovered node is down, so nobody can tell them.
     cluster.start_node_again(1);
     cluster.start_node_again(2);
-    application::write(&database, SEED, Some(5));
-    cluster.start_agent();
-    cluster.sync_until_done("app", "quorum", TIMEOUT);
-    wait_for("the refusal", TIMEOUT, || {
-        cluster.sync("app", "all", "1s").unwrap_err().contains("has given up these nodes")
-    });
-    wait_for("the refusal at the empty destination", TIMEOUT, || {
-        let empty = cluster.path("two").display().to_string();
-        let logs = cluster.log_of("node2") + &cluster.log_of("node3");
-        logs.lines().any(|line| line.contains(&empty) && line.contains("has given up these nodes"))
-    });
-    assert!(!cluster.path("two").join("app").exists());
-    let restored = cluster.restore(&format!("file://{}/app", cluster.path("one").display()), &[]).unwrap();
-    assert_eq!(application::read_commits(&restored), 10);
+    assert_given_up(&mut cluster, &database);
 }
 
 #[test]
@@ -113,17 +142,11 @@ fn a_second_recovery_from_another_node_replaces_the_first() {
     cluster.kill_node(1);
     cluster.kill_node(2);
     stdout(&recover(&cluster, 0, &["--yes"]));
+    ship_alone(&mut cluster, 0, &database);
     let second = recover(&cluster, 1, &["--yes"]);
     assert!(second.status.success() && String::from_utf8_lossy(&second.stderr).contains("an earlier recovery"));
+    ship_alone(&mut cluster, 1, &database);
+    assert_eq!(commits_at_the_first_destination(&cluster), 15);
     cluster.start_node_again(0);
-    application::write(&database, SEED, Some(5));
-    cluster.start_agent();
-    says(&cluster, "node1", "has given up these nodes");
-    cluster.kill_node(0);
-    cluster.take_agent().kill();
-    cluster.start_node_again(1);
-    cluster.start_agent();
-    cluster.sync_until_done("app", "all", TIMEOUT);
-    let restored = cluster.restore(&format!("file://{}/app", cluster.path("one").display()), &[]).unwrap();
-    assert_eq!(application::read_commits(&restored), 10);
+    assert_given_up(&mut cluster, &database);
 }

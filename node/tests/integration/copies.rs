@@ -4,16 +4,15 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use prost::Message;
-use seawall_host::local;
-use seawall_proto::FILE_NOTE;
-use seawall_proto::v1::FileNote;
+use seawall_history::Note;
 
 use crate::support::application::{self, Contents};
 use crate::support::copies::{
-    SEED, assert_refused, compare, duplicate, mount, note_of, restore_after_a_blind_start, ship, stopped,
+    SEED, assert_refused, assert_the_mount_needs_a_choice, commits_at_the_mount, compare, duplicate, keep_the_file,
+    mount, note_in_use, note_of, noted_txid, set_note, ship, start_blind, stopped, take_the_backup,
 };
-use crate::support::{Cluster, seawall, stdout, wait_for};
+use crate::support::encryption::IDENTITY;
+use crate::support::{Advice, Cluster, seawall, stdout, wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -34,40 +33,32 @@ fn the_old_copy_of_a_host_that_comes_back_is_refused_until_somebody_chooses_it()
     cluster.start_agent();
     cluster.sync_until_done("app", "all", TIMEOUT);
     application::write(&second, SEED, Some(5));
-    cluster.sync_until_done("app", "all", TIMEOUT);
+    let txid = cluster.sync_until_done("app", "all", TIMEOUT);
     cluster.take_agent().terminate(TIMEOUT);
 
     // The first host comes back while the database is not being shipped.
-    cluster.move_database(first.clone());
-    cluster.start_agent();
-    let refused = " s behind";
-    wait_for("the refusal", TIMEOUT, || cluster.log_of("agent").contains(refused));
-    let error = cluster.sync("app", "quorum", "1s").unwrap_err();
-    assert!(error.contains("the newest state of `app`") && error.contains("--new-lineage app"), "{error}");
+    let refusal = assert_refused(&mut cluster, &first);
+    assert!(refusal.contains(&format!("which is txid {txid} of generation")), "{refusal}");
     compare(&cluster, &second);
-    cluster.take_agent().terminate(TIMEOUT);
 
     // Its operator wants exactly this copy. The other host's history remains available.
-    let newest = stdout(&seawall(["history", &node]));
-    let txid = newest.lines().find_map(|line| line.split_once("the newest state is @")).unwrap().1.split('/').nth(1);
-    cluster.start_agent_with(&["--new-lineage", "app"]);
-    cluster.sync_until_done("app", "all", TIMEOUT);
-    compare(&cluster, &first);
+    keep_the_file(&mut cluster, &first, &refusal);
     assert_eq!(application::read_commits(&first), commits_then);
-    let other = cluster.restore(&node, &["--txid", txid.unwrap()]).unwrap();
+    let other = cluster.restore(&node, &["--txid", &txid.to_string()]).unwrap();
     let expected = Contents::after(SEED, application::read_commits(&second));
     Contents::read(&other).unwrap().assert_equals(&expected, "the state that was the newest");
 }
 
 #[test]
-fn a_move_that_copies_the_number_of_a_file_leaves_an_old_copy_behind_too() {
+fn a_move_that_copies_the_note_of_a_file_leaves_an_old_copy_behind_too() {
     let (mut cluster, old) = stopped();
     let moved = duplicate(&old, cluster.path("moved.db"));
     ship(&mut cluster, &moved, 5);
     cluster.take_agent().terminate(TIMEOUT);
-    assert_refused(&mut cluster, &old);
+    let refusal = assert_refused(&mut cluster, &old);
     let history = stdout(&seawall(["history", &format!("file://{}/app", cluster.path("one").display())]));
-    assert!(history.contains("(since moved to ") && history.contains("/moved.db)"), "{history}");
+    assert!(history.contains("/app.db") && history.contains("/moved.db"), "{history}");
+    take_the_backup(&mut cluster, &old, &refusal, 10);
 }
 
 #[test]
@@ -81,42 +72,46 @@ fn a_duplicate_is_refused_once_the_original_has_gone_on_even_if_every_node_is_lo
     cluster.lose_nodes();
     cluster.start_nodes();
     let refusal = assert_refused(&mut cluster, &stale);
-    assert!(refusal.contains("/app.db, but this file is at txid"), "{refusal}");
+    assert!(refusal.contains("/app.db. The file is at the earlier txid"), "{refusal}");
     let fresh = duplicate(&original, cluster.path("fresh.db"));
     ship(&mut cluster, &fresh, 5);
 }
 
 #[test]
-fn an_old_copy_that_was_followed_while_a_destination_was_away_is_a_fork_there() {
+fn an_old_copy_that_was_followed_while_a_destination_was_away_uploads_nothing_there() {
     for is_left_behind in [false, true] {
         let (mut cluster, original) = stopped();
         let copy = duplicate(&original, cluster.path("copy.db"));
         let (old, current) = if is_left_behind { (original, copy) } else { (copy, original) };
-        let shared = note_of(&old).stopped_at;
         ship(&mut cluster, &current, 5);
         cluster.take_agent().kill();
-        let asked = restore_after_a_blind_start(&mut cluster, &old).unwrap_err();
-        assert!(asked.contains("with --lineage:"), "{asked}");
-        assert!(cluster.log_of("node1").contains("lacked when this cluster began to follow it"));
-        let source = format!("file://{}/app", cluster.path("mount/point/one").display());
-        let history = stdout(&seawall(["history", &source]));
-        assert!(history.contains(&format!("after txid {shared}")), "{history}");
+        start_blind(&mut cluster, &old);
+        assert_the_mount_needs_a_choice(&mut cluster, &old, 10);
     }
 }
 
 #[test]
-fn the_current_file_continues_a_destination_that_was_away_even_if_its_note_lags() {
-    let (mut cluster, database) = stopped();
-    let lagging = FileNote { stopped_at: 0, ..note_of(&database) };
-    ship(&mut cluster, &database, 5);
-    cluster.take_agent().kill();
-    local::set_attribute(&database, FILE_NOTE, &lagging.encode_to_vec()).unwrap();
-    let restored = restore_after_a_blind_start(&mut cluster, &database).unwrap();
-    assert_eq!(application::read_commits(&restored), 13);
+fn the_current_file_continues_a_destination_that_was_away_unless_its_note_lags() {
+    for lags in [false, true] {
+        let (mut cluster, database) = stopped();
+        let lagging = note_in_use(&database);
+        ship(&mut cluster, &database, 5);
+        wait_for_note(&cluster, &database);
+        cluster.take_agent().kill();
+        if lags {
+            set_note(&database, &lagging);
+        }
+        start_blind(&mut cluster, &database);
+        if lags {
+            assert_the_mount_needs_a_choice(&mut cluster, &database, 10);
+        }
+        cluster.sync_until_done("app", "all", TIMEOUT);
+        assert_eq!(commits_at_the_mount(&cluster), 13);
+    }
 }
 
 #[test]
-fn after_a_loss_a_salvaged_duplicate_is_followed_but_not_one_with_an_earlier_state() {
+fn after_a_loss_a_duplicate_of_a_file_in_use_is_refused_until_somebody_chooses_it() {
     let (mut cluster, original) = stopped();
     ship(&mut cluster, &original, 5);
     let stale = duplicate(&original, cluster.path("stale.db"));
@@ -128,14 +123,14 @@ fn after_a_loss_a_salvaged_duplicate_is_followed_but_not_one_with_an_earlier_sta
     assert_refused(&mut cluster, &stale);
     application::write(&original, SEED, Some(5));
     let salvaged = duplicate(&original, cluster.path("salvaged.db"));
-    ship(&mut cluster, &salvaged, 5);
+    let refusal = assert_refused(&mut cluster, &salvaged);
+    keep_the_file(&mut cluster, &salvaged, &refusal);
 }
 
 /// Waits until the note of `database` has the newest state, and no more.
 fn wait_for_note(cluster: &Cluster, database: &Path) {
-    cluster.sync_until_done("app", "all", TIMEOUT);
-    let receipt = cluster.sync("app", "quorum", "60s").unwrap();
-    wait_for("the note", TIMEOUT, || receipt["checksum"] == format!("{:016x}", note_of(database).shipped_checksum));
+    let txid = cluster.sync_until_done("app", "all", TIMEOUT);
+    wait_for("the note", TIMEOUT, || noted_txid(database) == txid);
 }
 
 #[test]
@@ -152,10 +147,10 @@ fn a_disk_that_has_moved_is_followed_but_a_snapshot_from_a_moment_before_is_not(
 
     let clone = mount(&database, &snapshot, "clone.db");
     let refusal = assert_refused(&mut cluster, &clone);
-    assert!(refusal.contains("but this file is at txid"), "{refusal}");
+    assert!(refusal.contains("The file is at the earlier txid"), "{refusal}");
     application::write(&clone, SEED, Some(3));
     let refusal = assert_refused(&mut cluster, &clone);
-    assert!(refusal.contains("only known to have reached txid") && refusal.contains(" s behind"), "{refusal}");
+    assert!(refusal.contains("The file was last seen at txid"), "{refusal}");
 
     // Its application has closed it, so only the note shows that it has the last commit.
     let moved = mount(&database, &disk, "moved.db");
@@ -191,7 +186,7 @@ fn a_disk_that_moves_after_a_power_cut_is_followed_only_if_it_has_the_last_commi
     let synced = duplicate(&database, cluster.path("synced.db"));
     // The WAL may reach the disk without the note. And it counts for more, if the disk loses what was synced.
     for (file, note) in [(&synced, note_of(&lost_tail)), (&lost_tail, note_of(&synced))] {
-        local::set_attribute(file, FILE_NOTE, &note.encode_to_vec()).unwrap();
+        set_note(file, &note);
     }
     drop(connection);
 
@@ -227,13 +222,11 @@ fn the_agent_renews_the_note_without_taking_that_for_a_change_of_the_file() {
         wait_for_note(&cluster, &database);
     };
     commit();
-    let (claimed, logged) = (note_of(&database), cluster.log_of("agent").len());
+    let (claimed, txid, logged) = (note_of(&database), noted_txid(&database), cluster.log_of("agent").len());
     commit();
     commit();
-    let renewed = note_of(&database);
-    assert_eq!(renewed.shipped_txid, claimed.shipped_txid + 2);
-    let identity = |note| FileNote { shipped_txid: 0, shipped_checksum: 0, shipped_time_ms: 0, ..note };
-    assert_eq!(identity(renewed), identity(claimed));
+    assert_eq!(noted_txid(&database), txid + 2);
+    assert_eq!(Note { state: None, ..note_of(&database) }, Note { state: None, ..claimed });
     let log = cluster.log_of("agent").split_off(logged);
     assert!(!log.contains("comparing"), "{log}");
 }
@@ -260,7 +253,7 @@ fn a_clone_that_was_tried_without_a_commit_is_refused_even_if_every_node_is_lost
     cluster.lose_nodes();
     cluster.start_nodes();
     let refusal = assert_refused(&mut cluster, &clone);
-    assert!(refusal.contains("/app.db, but this file is at txid"), "{refusal}");
+    assert!(refusal.contains("/app.db. The file is at the earlier txid"), "{refusal}");
     ship(&mut cluster, &original, 5);
 }
 
@@ -272,25 +265,12 @@ fn encrypted_destinations_are_enough_to_refuse_a_copy_from_before_two_losses() {
     cluster.sync_until_done("app", "all", TIMEOUT);
     cluster.take_agent().terminate(TIMEOUT);
     let old = duplicate(&original, cluster.path("old.db"));
+    let mut refusal = String::new();
     for losses in 1..=3 {
         cluster.lose_nodes();
         cluster.start_nodes();
-        if losses == 3 {
-            // The line of descent has a gap now.
-            for destination in ["one", "two"] {
-                let mut lineages: Vec<_> =
-                    fs::read_dir(cluster.path(destination).join("app")).unwrap().flatten().collect();
-                lineages.sort_by_key(fs::DirEntry::file_name);
-                fs::remove_file(lineages[1].path().join("origin.age")).unwrap();
-            }
-        }
         if losses > 1 {
-            // The details are left out if the destinations are slow.
-            wait_for("a refusal that names the newest state and its host", TIMEOUT, || {
-                let refusal = assert_refused(&mut cluster, &old);
-                refusal.contains("the newest state of `app` is txid")
-                    && refusal.contains("/app.db (the backup is encrypted")
-            });
+            refusal = assert_refused(&mut cluster, &old);
         }
         application::write(&original, SEED, Some(5));
         cluster.move_database(original.clone());
@@ -298,4 +278,7 @@ fn encrypted_destinations_are_enough_to_refuse_a_copy_from_before_two_losses() {
         cluster.sync_until_done("app", "all", TIMEOUT);
         cluster.take_agent().terminate(TIMEOUT);
     }
+    fs::write(cluster.path("KEY_FILE"), IDENTITY).unwrap();
+    Advice::of(&refusal).restore(cluster.directory.path());
+    assert_eq!(application::read_commits(&old), 15);
 }

@@ -64,7 +64,8 @@ fn a_removed_database_leaves_nothing_behind_and_can_come_again() {
     wait_for("no database", TIMEOUT, || databases(&cluster).is_empty());
     cluster.start_node(away);
     wait_for("no image", TIMEOUT, || (0..3).all(|index| images(&cluster, index).is_empty()));
-    wait_for("no object", TIMEOUT, || {
+    // The record of the removal stays for a minute, in case an upload arrives late.
+    wait_for("no object", 3 * TIMEOUT, || {
         ["one", "two"].iter().all(|destination| files(&cluster.path(destination).join("app")).is_empty())
     });
     let metrics = cluster.http_get(cluster.wait_for_leader(), "/metrics");

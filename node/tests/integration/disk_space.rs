@@ -195,8 +195,8 @@ async fn a_transaction_that_never_ends_holds_up_nobody_else() {
         Some(v1::claim_response::Outcome::Granted(granted)) => granted,
         other => panic!("{other:?}"),
     };
-    let lineage = granted.head.unwrap().lineage;
-    let open = v1::AppendOpen { database, lineage, epoch: granted.epoch, agent_id, database_bytes: 0 };
+    let incarnation = granted.head.unwrap().incarnation;
+    let open = v1::AppendOpen { database, incarnation, epoch: granted.epoch, agent_id, database_bytes: 0 };
     let payload = Bytes::from_static(b"S");
     let part = v1::SegmentPart { first: 1, last: 1, page_size: 4096, payload, ..v1::SegmentPart::default() };
     let messages = [Message::Open(open), Message::Part(part)].map(|it| v1::AppendRequest { message: Some(it) });

@@ -149,8 +149,9 @@ async fn nodes_find_and_replace_what_is_damaged_or_lost_without_an_identity() {
         cluster.wait(0, |status| found(status).0 >= last).await;
     }
     let root = cluster.directory.path().join("a");
-    let is_log =
-        |path: &&PathBuf| path.parent().is_some_and(|level| level.ends_with("0")) && path.extension().unwrap() == "age";
+    let is_log = |path: &&PathBuf| {
+        path.parent().is_some_and(|level| level.ends_with("@0")) && path.extension().unwrap() == "age"
+    };
     let log: Vec<PathBuf> = files(&root).keys().filter(is_log).cloned().collect();
     assert!(log.len() >= 3, "{log:?}");
     let mut content = fs::read(&log[0]).unwrap();
@@ -201,7 +202,7 @@ async fn the_next_leader_goes_on_with_what_is_there_already() {
     store.behave(Behaviour::FailsAfterwards);
     let first = start(&log, &store);
     commit(&log, 10, 5);
-    until("there is an object", || store.objects().keys().any(|name| name.contains("/0/"))).await;
+    until("there is an object", || store.objects().keys().any(|name| name.contains("/@0/"))).await;
     drop(first);
     store.behave(Behaviour::Works);
     let _second = start(&log, &store);
@@ -210,7 +211,7 @@ async fn the_next_leader_goes_on_with_what_is_there_already() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_lost_its_newest_state_goes_on_behind_what_it_cannot_read() {
+async fn a_cluster_that_lost_its_newest_state_goes_on_behind_what_it_cannot_read_after_a_claim() {
     let (before, store) = (TestLog::leader(), TestDestination::new());
     let head = commit(&before, 10, 5);
     let first = start(&before, &store);
@@ -221,7 +222,12 @@ async fn a_cluster_that_lost_its_newest_state_goes_on_behind_what_it_cannot_read
     // All nodes were restored from backups that are older than the agreement on a key for names.
     let log = TestLog::leader();
     commit(&log, 3, 7);
-    let _fanout = start(&log, &store);
+    let fanout = start(&log, &store);
+    until("the refusal", || fanout.handle().last_error(&name("app"), "a").is_some()).await;
+    let error = fanout.handle().last_error(&name("app"), "a").unwrap();
+    assert!(error.contains("--make-newest") && store.objects() == there, "{error}");
+    log.claim_after(&name("app"), &before);
+    commit(&log, 1, 7);
     until("uploads continue", || log.watermark(&name("app"), "a") > head).await;
     let now = store.objects();
     assert!(there.iter().all(|(path, content)| now.get(path) == Some(content)));

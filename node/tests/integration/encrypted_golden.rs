@@ -9,9 +9,9 @@ use testkit::golden::{Golden, files_in};
 use crate::support::encryption::{reader, writer};
 
 /// Only a private key opens this.
-const SEGMENT: &str = "app/@7/0/0000000000000001-000000000000000a-00000000000000ff.seg";
+const SEGMENT: &str = "app/@0/0000000000000001-000000000000000a-00000007-00000000000000ff.seg";
 /// The key of the names opens this too.
-const HASHES: &str = "app/@7/hashes/000000000000000a-00000000000000ff-4096";
+const HASHES: &str = "app/@hashes/000000000000000a-00000007-00000000000000ff-4096";
 const GOLDEN: Golden = Golden { home: env!("CARGO_MANIFEST_DIR"), name: "encrypted-v1" };
 
 fn directory() -> tempfile::TempDir {

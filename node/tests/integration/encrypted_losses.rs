@@ -31,16 +31,22 @@ fn shipped(filler: u64) -> (Cluster, PathBuf) {
     (cluster, database)
 }
 
-/// Loses the cluster, and returns the lineage in which a new one continues with `database`, after some `commits`.
-fn lose_and_continue(cluster: &mut Cluster, database: &Path, commits: i64) -> String {
+/// Loses the cluster, and starts a new one for `database`, after some `commits`.
+fn lose(cluster: &mut Cluster, database: &Path, commits: i64) {
     cluster.take_agent().kill();
     cluster.lose_nodes();
     application::write(database, SEED, Some(commits));
     cluster.move_database(database.to_owned());
     cluster.start_nodes();
+}
+
+/// The same, and ships the database. Returns what the first destination had before.
+fn lose_and_continue(cluster: &mut Cluster, database: &Path, commits: i64) -> Vec<ListedObject> {
+    lose(cluster, database, commits);
+    let before = stored(cluster, "app/@");
     cluster.start_agent();
     cluster.sync_until_done("app", "all", TIMEOUT);
-    cluster.sync("app", "all", "10s").unwrap()["lineage"].as_str().unwrap().to_owned()
+    before
 }
 
 /// What the first destination stores below `prefix`.
@@ -50,19 +56,21 @@ fn stored(cluster: &Cluster, prefix: &str) -> Vec<ListedObject> {
     runtime.block_on(FileDestination::new(&cluster.path("one")).list(prefix)).unwrap()
 }
 
-/// Waits until the page hashes of a lineage are stored, and returns where.
-fn hashes(cluster: &Cluster, lineage: &str) -> PathBuf {
+/// Waits until the page hashes are stored, and returns where.
+fn hashes(cluster: &Cluster) -> PathBuf {
     let mut digest = None;
     wait_for("the page hashes", TIMEOUT, || {
-        let lists = stored(cluster, &format!("app/@{lineage}")).into_iter().filter(|it| it.name.contains("/hashes/"));
+        let lists = stored(cluster, "app/@hashes/").into_iter();
         digest = lists.filter_map(|object| Some(object.name.strip_suffix(".sha256")?.to_owned())).next_back();
         digest.is_some()
     });
     cluster.path("one").join(digest.unwrap())
 }
 
-fn uploaded_bytes(cluster: &Cluster, lineage: &str) -> u64 {
-    stored(cluster, &format!("app/@{lineage}/")).iter().map(|object| object.size).sum()
+/// How many bytes the first destination has got since it had these objects.
+fn uploaded_bytes(cluster: &Cluster, before: &[ListedObject]) -> u64 {
+    let is_new = |object: &ListedObject| before.iter().all(|known| known.name != object.name);
+    stored(cluster, "app/@").into_iter().filter(is_new).map(|object| object.size).sum()
 }
 
 /// Restores from the first destination, and checks that this gives that many `commits`.
@@ -76,8 +84,8 @@ fn restore(cluster: &Cluster, commits: i64) -> PathBuf {
 #[test]
 fn only_the_difference_is_uploaded_unless_the_page_hashes_are_damaged() {
     let (mut cluster, database) = shipped(FILLER_BYTES);
-    hashes(&cluster, "");
-    let second = lose_and_continue(&mut cluster, &database, 5);
+    hashes(&cluster);
+    let before = lose_and_continue(&mut cluster, &database, 5);
     // The nodes verify the objects of the lost cluster by their digests, and would upload a snapshot if that failed.
     wait_for("a verification", TIMEOUT, || {
         let status = stdout(&seawall(["status", "--json", "--cluster", &cluster.addresses()]));
@@ -85,31 +93,30 @@ fn only_the_difference_is_uploaded_unless_the_page_hashes_are_damaged() {
         let verification = &status["databases"][0]["destinations"][0]["verification"];
         verification["ok"] == true && verification["txid"].as_u64() > Some(0)
     });
-    assert!(uploaded_bytes(&cluster, &second) < FILLER_BYTES / 10);
+    assert!(uploaded_bytes(&cluster, &before) < FILLER_BYTES / 10);
 
     // A restore passes the key on too.
-    hashes(&cluster, &second);
     let restored = cluster.path("restored-app.db");
     fs::rename(restore(&cluster, 5), &restored).unwrap();
-    let third = lose_and_continue(&mut cluster, &restored, 5);
-    assert!(uploaded_bytes(&cluster, &third) < FILLER_BYTES / 10);
+    let before = lose_and_continue(&mut cluster, &restored, 5);
+    assert!(uploaded_bytes(&cluster, &before) < FILLER_BYTES / 10);
     restore(&cluster, 10);
 
-    let list = hashes(&cluster, &third);
+    let list = hashes(&cluster);
     let mut damaged = fs::read(&list).unwrap();
     *damaged.last_mut().unwrap() ^= 1;
     fs::remove_file(&list).unwrap();
     fs::write(&list, damaged).unwrap();
-    let fourth = lose_and_continue(&mut cluster, &restored, 5);
-    assert!(uploaded_bytes(&cluster, &fourth) > FILLER_BYTES);
+    let before = lose_and_continue(&mut cluster, &restored, 5);
+    assert!(uploaded_bytes(&cluster, &before) > FILLER_BYTES);
     restore(&cluster, 15);
 }
 
 #[test]
 fn after_the_loss_of_the_private_key_a_new_one_is_enough_to_restore() {
     let (mut cluster, database) = shipped(FILLER_BYTES);
-    let second = lose_and_continue(&mut cluster, &database, 5);
-    hashes(&cluster, &second);
+    hashes(&cluster);
+    lose_and_continue(&mut cluster, &database, 5);
     cluster.replace_destination(RECIPIENT, NEW_RECIPIENT);
     lose_and_continue(&mut cluster, &database, 5);
     // The old key must not give an old state.
@@ -142,25 +149,31 @@ fn a_database_for_other_recipients_does_not_keep_the_others_from_being_restored(
 }
 
 #[test]
-fn the_page_hashes_of_an_earlier_lineage_help_if_the_last_one_has_none() {
+fn the_page_hashes_of_an_earlier_generation_help_if_the_last_one_has_none() {
     let (mut cluster, database) = shipped(FILLER_BYTES);
-    hashes(&cluster, "");
-    let second = lose_and_continue(&mut cluster, &database, 5);
-    fs::remove_file(hashes(&cluster, &second)).unwrap();
-    let third = lose_and_continue(&mut cluster, &database, 5);
-    assert!(uploaded_bytes(&cluster, &third) < FILLER_BYTES / 10);
-    assert!(stored(&cluster, &format!("app/@{third}/after-{second}")).is_empty());
+    let first = hashes(&cluster);
+    lose_and_continue(&mut cluster, &database, 5);
+    assert_eq!(hashes(&cluster), first);
+    let before = lose_and_continue(&mut cluster, &database, 5);
+    assert!(uploaded_bytes(&cluster, &before) < FILLER_BYTES / 10);
     restore(&cluster, 10);
 }
 
 #[test]
-fn a_copy_without_a_note_continues_the_state_that_it_equals() {
+fn a_copy_without_a_note_has_no_key_to_compare_and_is_refused_until_it_is_chosen() {
     let (mut cluster, database) = shipped(1);
     application::write(&database, SEED, Some(5));
     cluster.sync_until_done("app", "all", TIMEOUT);
     let copy = cluster.path("copy.db");
     fs::write(&copy, fs::read(restore(&cluster, 5)).unwrap()).unwrap();
-    lose_and_continue(&mut cluster, &copy, 0);
+    lose(&mut cluster, &copy, 0);
+    cluster.start_agent();
+    let advice = "start once with `";
+    wait_for("the refusal", TIMEOUT, || cluster.log_of("agent").contains(advice));
+    let said = cluster.log_of("agent");
+    let (flags, _) = said.split_once(advice).unwrap().1.split_once('`').unwrap();
+    cluster.take_agent().kill();
+    cluster.start_agent_with(&flags.split(' ').collect::<Vec<_>>());
     application::write(&copy, SEED, Some(5));
     cluster.sync_until_done("app", "all", TIMEOUT);
     restore(&cluster, 10);

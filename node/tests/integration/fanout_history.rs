@@ -25,8 +25,8 @@ fn start(log: &TestLog, destinations: Vec<NamedDestination>) -> Fanout {
     Fanout::start(options, destinations, Arc::new(log.clone()), Arc::new(log.clone()))
 }
 
-/// A destination where objects of every level are created almost at once. Objects expire only by the cluster's time,
-/// which stands still.
+/// A destination where objects of every level are created almost at once. Objects expire only once a test sets the
+/// time.
 fn store(store: &TestDestination) -> NamedDestination {
     let windows = Windows {
         upload_interval: SHORT,
@@ -44,6 +44,18 @@ fn store(store: &TestDestination) -> NamedDestination {
         ..Retention::default()
     };
     NamedDestination { windows, retention, ..store.named("a", SHORT) }
+}
+
+/// A cluster, and a destination that has the same time.
+fn log_and_store() -> (TestLog, TestDestination) {
+    let log = TestLog::leader();
+    let store = TestDestination::with_clock_of(&log);
+    (log, store)
+}
+
+fn has_all(store: &TestDestination, names: &[ObjectName]) -> bool {
+    let there = objects(store);
+    names.iter().all(|name| there.contains(name))
 }
 
 fn objects(store: &TestDestination) -> Vec<ObjectName> {
@@ -85,7 +97,7 @@ async fn restored(log: &TestLog, store: &TestDestination, when: When) -> Result<
 
 #[tokio::test]
 async fn merged_objects_lead_where_single_transactions_are_gone() {
-    let (log, a) = (TestLog::leader(), TestDestination::new());
+    let (log, a) = log_and_store();
     let _fanout = start(&log, vec![store(&a)]);
     let head = fill(&log, &a).await;
     let snapshot = of_level(&a, Level::Snapshot).iter().map(|name| name.last).max().unwrap();
@@ -100,7 +112,7 @@ async fn merged_objects_lead_where_single_transactions_are_gone() {
 
 #[tokio::test]
 async fn a_database_that_is_not_written_to_makes_no_request() {
-    let (log, a) = (TestLog::leader(), TestDestination::new());
+    let (log, a) = log_and_store();
     let _fanout = start(&log, vec![store(&a)]);
     let head = log.commit(&name("app"), 1, 12);
     until("the watermark", || log.watermark(&name("app"), "a") >= head).await;
@@ -121,22 +133,22 @@ async fn a_database_that_is_not_written_to_makes_no_request() {
 
 #[tokio::test]
 async fn what_expired_goes_after_the_grace_period_and_the_newest_state_stays() {
-    let (log, a) = (TestLog::leader(), TestDestination::new());
+    let (log, a) = log_and_store();
     let _fanout = start(&log, vec![store(&a)]);
     let head = fill(&log, &a).await;
     let before = objects(&a);
-    let floors = || log.progress(&name("app"), "a").unwrap().floors.first().copied().unwrap_or_default();
-    // All commits were made in the second second.
-    log.set_time(150_000);
-    until("floors of level 0", || floors().level_zero > 0).await;
-    assert_eq!((floors().level_one, floors().snapshot), (0, 0));
-    assert_eq!(objects(&a), before, "the grace period is not over");
-    log.set_time(199_000);
-    assert_eq!(objects(&a), before, "nor is it yet");
-    log.set_time(201_000);
+    let progress = || log.progress(&name("app"), "a").unwrap();
+    let floors = || progress().floors.unwrap_or_default();
+    // All objects were stored after the second second.
+    log.set_time(151_000);
+    until("a sweep", || progress().retention_due_ms > 151_000).await;
+    assert!(floors() == Default::default() && has_all(&a, &before), "the grace period is not over");
+    log.set_time(240_000);
     until("level 0 to go", || of_level(&a, Level::Log).len() < before.len() / 2).await;
+    assert_eq!((floors().level_one, floors().snapshot), (0, 0));
     log.set_time(1_000_000);
     until("floors of snapshots", || floors().snapshot > 0).await;
+    until("the last snapshot", || progress().snapshot == head.0).await;
     log.set_time(2_000_000);
     until("one snapshot", || of_level(&a, Level::Snapshot).len() == 1).await;
     assert_eq!(restored(&log, &a, When::Newest).await, Ok(head));
@@ -146,42 +158,43 @@ async fn what_expired_goes_after_the_grace_period_and_the_newest_state_stays() {
 
 #[tokio::test]
 async fn commits_that_say_they_are_old_let_no_honest_history_expire() {
-    let (log, a) = (TestLog::leader(), TestDestination::new());
+    let (log, a) = log_and_store();
     let _fanout = start(&log, vec![store(&a)]);
-    // By their commit times, all are from the second second, but the cluster agreed on the last ones much later.
+    // By their commit times, all are from the second second, but the last ones were stored much later.
     let honest = log.commit(&name("app"), 1, 12);
     until("the watermark", || log.watermark(&name("app"), "a") >= honest).await;
-    log.agreed(honest, 2_000);
-    log.agreed(honest.next(), 1_950_000);
+    log.jump_to(1_950_000);
     fill(&log, &a).await;
     log.set_time(2_000_000);
     let progress = || log.progress(&name("app"), "a").unwrap_or_default();
     until("it was looked", || progress().retention_due_ms > 2_000_000).await;
-    assert!(progress().floors.iter().all(|floors| floors.level_zero <= honest.0), "{:?}", progress());
+    assert!(progress().floors.iter().all(|floors| floors.level_zero <= honest.next().0), "{:?}", progress());
     assert_eq!(restored(&log, &a, When::Txid(honest)).await, Ok(honest));
     log.set_time(4_000_000);
-    until("it expires in its time", || progress().floors.iter().any(|floors| floors.level_zero > honest.0)).await;
+    until("it expires in its time", || progress().floors.iter().any(|floors| floors.level_zero > honest.next().0))
+        .await;
 }
 
 #[tokio::test]
 async fn a_place_that_refuses_deletions_keeps_everything_and_goes_on() {
-    let (log, a, b) = (TestLog::leader(), TestDestination::new(), TestDestination::new());
+    let (log, a) = log_and_store();
+    let b = TestDestination::with_clock_of(&log);
     let never = store(&b);
     let retention = Retention { deletion: Deletion::Never, ..never.retention.clone() };
     let never = NamedDestination { name: "b".to_owned(), retention, ..never };
     let _fanout = start(&log, vec![store(&a), never]);
     fill(&log, &a).await;
     a.behave(Behaviour::Locked);
+    let before = objects(&a);
+    let tried = || before.iter().map(|name| a.requests_for(&format!("app/{name}"))).sum::<u32>();
+    let requests = tried();
     log.set_time(1_000_000);
-    let floors = || log.progress(&name("app"), "a").unwrap().floors.first().copied().unwrap_or_default();
-    until("floors", || floors().snapshot > 0).await;
-    let (before, requests) = (objects(&a), a.requests());
-    log.set_time(2_000_000);
-    until("deletions to be tried", || a.requests() > requests + 1).await;
-    assert_eq!(objects(&a), before);
+    until("floors", || log.progress(&name("app"), "a").unwrap().floors.is_some_and(|it| it.snapshot > 0)).await;
+    until("deletions to be tried", || tried() > requests + 1).await;
+    assert!(has_all(&a, &before));
     let head = log.commit(&name("app"), 1, 12);
     until("both", || ["a", "b"].iter().all(|store| log.watermark(&name("app"), store) >= head)).await;
-    assert!(log.progress(&name("app"), "b").unwrap().floors.is_empty());
+    assert!(log.progress(&name("app"), "b").unwrap().floors.is_none());
     a.behave(Behaviour::Works);
     log.set_time(2_100_000);
     until("what was refused to go", || objects(&a).len() < before.len() / 2).await;

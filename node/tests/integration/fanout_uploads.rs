@@ -1,16 +1,16 @@
 //! Committed segments reach every destination independently.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use prost::Message;
-use seawall_node::destination::{Destination, FileDestination, NamedDestination};
+use seawall_history::{Generation, GenerationId, Record, RecordKind, Takeover, Timeline};
+use seawall_node::destination::{FileDestination, NamedDestination};
 use seawall_node::fanout::{CommittedLog, Fanout, FanoutOptions, UploadState};
-use seawall_proto::object_name::recovery_mark_name;
-use seawall_proto::position::{Lineage, Txid};
-use seawall_proto::v1;
+use seawall_proto::cluster_uuid;
+use seawall_proto::object_name::record_name;
+use seawall_proto::position::Txid;
+use seawall_server::backup::Backup;
 
 use crate::support::fanout_double::{Behaviour, TestDestination, TestLog, name, rebuild, until};
 
@@ -57,86 +57,93 @@ async fn everything_committed_arrives_everywhere() {
 }
 
 #[tokio::test]
-async fn a_recovery_mark_stops_uploads_even_if_it_cannot_be_read() {
+async fn the_take_of_a_recovered_cluster_stops_uploads_even_if_it_cannot_be_read() {
     let (log, store) = (TestLog::leader(), TestDestination::new());
-    let mark = recovery_mark_name(&log.cluster_uuid());
-    store.put(&mark, Bytes::new());
+    let cluster = cluster_uuid::recovered_by(2, log.cluster_uuid()[..].try_into().unwrap()).unwrap();
+    let take = Record {
+        kind: RecordKind::Take,
+        generation: Generation { id: GenerationId(7), cluster, index: 1, takeover: Takeover::Auto },
+        settled: None,
+        timeline: Timeline::default(),
+        holder: "recovered:/app.db".to_owned(),
+        time_ms: 0,
+    };
+    let path = format!("app/{}", record_name(1));
+    store.put(&path, take.encode().into());
     store.behave(Behaviour::Unreadable);
     let fanout = start(options(), &log, vec![store.named("a", SHORT)]);
     let head = log.commit(&name("app"), 1, 5);
-    let is_refused = |error: &String| error.contains("has given up these nodes");
-    until("the refusal", || fanout.handle().status().iter().any(|it| it.last_error.as_ref().is_some_and(is_refused)))
-        .await;
-    assert!(!store.has("app/"));
-    store.remove(&mark);
+    let says = |text: &str| fanout.handle().last_error(&name("app"), "a").is_some_and(|error| error.contains(text));
+    until("the failure", || says("access denied")).await;
     store.behave(Behaviour::Works);
+    until("the refusal", || says("has given up these nodes")).await;
+    assert!(store.objects().is_empty() && !store.has(&record_name(2)));
+    store.remove(&path);
     until("the watermark", || log.watermark(&name("app"), "a") == head).await;
 }
 
+/// A cluster that has stopped after ten commits, and the destination that has them.
+async fn stopped_cluster() -> (TestLog, TestDestination) {
+    let (log, store) = (TestLog::leader(), TestDestination::new());
+    let head = (0..10).fold(Txid::NONE, |_, _| log.commit(&name("app"), 1, 5));
+    let _fanout = start(options(), &log, vec![store.named("a", SHORT)]);
+    arrives(&log, &store, "app", "a", head).await;
+    (log, store)
+}
+
 #[tokio::test]
-async fn another_clusters_history_stays_beside_and_is_the_parent() {
-    let (before, store) = (TestLog::leader(), TestDestination::new());
-    let commit = |log: &TestLog, count, pages| (0..count).fold(Txid::NONE, |_, _| log.commit(&name("app"), 1, pages));
-    let head = commit(&before, 10, 5);
-    let theirs = start(options(), &before, vec![store.named("a", SHORT)]);
-    arrives(&before, &store, "app", "a", head).await;
-    drop(theirs);
+async fn a_new_cluster_continues_the_history_and_leaves_its_objects_alone() {
+    let (before, store) = stopped_cluster().await;
     let there = store.objects();
-
-    let log = TestLog::leader_in(Lineage(77), Some(Lineage(1)));
-    let head = commit(&log, 3, 7);
+    let log = before.successor(&name("app"));
+    (0..3).for_each(|_| _ = log.commit(&name("app"), 1, 7));
     let _ours = start(options(), &log, vec![store.named("a", SHORT)]);
-    until("the watermark", || log.watermark(&name("app"), "a") == head).await;
-    let (ours, theirs): (BTreeMap<_, _>, _) =
-        store.objects().into_iter().partition(|(path, _)| path.starts_with("app/@77/"));
-    assert_eq!((ours.len(), theirs), (1, there));
-    let origin = store.read("app/@77/origin", 0, 1000).await.unwrap();
-    let parent = v1::Origin::decode(origin).unwrap().parent.unwrap();
-    assert_eq!((parent.lineage, parent.txid), (1, 10));
+    arrives(&log, &store, "app", "a", Txid(13)).await;
+    let now = store.objects();
+    assert!(there.iter().all(|(path, content)| now.get(path) == Some(content)));
+    let newest = Backup::read(&store, &name("app")).await.unwrap().newest().unwrap();
+    let [theirs, ours] = [before, log].map(|log| log.database(&name("app")).unwrap().state().generation());
+    assert_eq!(newest.ancestry.generations(), [(theirs, Txid(10)), (ours, Txid(13))]);
 }
 
 #[tokio::test]
-async fn without_a_note_in_its_file_a_databases_content_shows_what_it_continues() {
-    let (before, store) = (TestLog::leader(), TestDestination::new());
-    let head = before.commit(&name("app"), 1, 5);
-    let theirs = start(options(), &before, vec![store.named("a", SHORT)]);
-    arrives(&before, &store, "app", "a", head).await;
-    drop(theirs);
-
-    let log = TestLog::leader_in(Lineage(77), None);
-    log.claim(&name("app"));
+async fn a_new_cluster_does_not_upload_an_unchanged_file_again() {
+    let (before, store) = stopped_cluster().await;
+    let there = store.objects();
+    let log = before.successor(&name("app"));
     let ours = start(options(), &log, vec![store.named("a", SHORT)]);
     until("the uploader", || !ours.handle().status().is_empty()).await;
     // Uploads could begin long before the agent has shipped a large database.
     for _ in 0..1000 {
         tokio::task::yield_now().await;
     }
-    let head = log.commit(&name("app"), 1, 5);
-    until("the watermark", || log.watermark(&name("app"), "a") == head).await;
-    let origin = store.read("app/@77/origin", 0, 1000).await.unwrap();
-    let parent = v1::Origin::decode(origin).unwrap().parent.unwrap();
-    assert_eq!((parent.lineage, parent.txid), (1, 1));
+    assert_eq!(log.ship_unchanged(&name("app")), Txid(10));
+    arrives(&log, &store, "app", "a", Txid(10)).await;
+    assert_eq!(store.objects(), there);
+    log.commit(&name("app"), 1, 5);
+    arrives(&log, &store, "app", "a", Txid(11)).await;
+    assert_eq!(store.objects().len(), there.len() + 1);
 }
 
 #[tokio::test]
-async fn a_cluster_that_lost_its_newest_state_goes_on_behind_what_is_there() {
+async fn a_cluster_that_lost_its_newest_state_uploads_nothing_until_a_claim_goes_on_behind_it() {
     // Since the loss, its agent has shipped more transactions than were lost, or fewer.
     for since in [3, 12] {
-        let (before, store) = (TestLog::leader(), TestDestination::new());
-        let commit =
-            |log: &TestLog, count, pages| (0..count).fold(Txid::NONE, |_, _| log.commit(&name("app"), 1, pages));
-        let head = commit(&before, 10, 5);
-        let first = start(options(), &before, vec![store.named("a", SHORT)]);
-        arrives(&before, &store, "app", "a", head).await;
-        drop(first);
+        let (before, store) = stopped_cluster().await;
         let there = store.objects();
 
         // All nodes were rolled back to an earlier state, and continued from there.
         let log = TestLog::leader();
-        commit(&log, since, 7);
-        let _fanout = start(options(), &log, vec![store.named("a", SHORT)]);
-        until("uploads continue", || log.watermark(&name("app"), "a") > head).await;
-        let head = commit(&log, 2, 7);
+        (0..since).for_each(|_| _ = log.commit(&name("app"), 1, 7));
+        let fanout = start(options(), &log, vec![store.named("a", SHORT)]);
+        until("the refusal", || fanout.handle().last_error(&name("app"), "a").is_some()).await;
+        let error = fanout.handle().last_error(&name("app"), "a").unwrap();
+        let generation = before.database(&name("app")).unwrap().state().generation();
+        assert!(error.contains(&format!("--make-newest {generation}")), "{error}");
+        assert_eq!((log.watermark(&name("app"), "a"), &store.objects()), (Txid::NONE, &there));
+
+        log.claim_after(&name("app"), &before);
+        let head = (0..2).fold(Txid::NONE, |_, _| log.commit(&name("app"), 1, 7));
         arrives(&log, &store, "app", "a", head).await;
         let now = store.objects();
         assert!(there.iter().all(|(path, content)| now.get(path) == Some(content)));
@@ -151,7 +158,7 @@ async fn what_comes_within_the_interval_is_one_object() {
     arrives(&log, &store, "app", "a", head).await;
     assert_eq!(store.objects().len(), 1);
     let object = store.objects().into_keys().next().unwrap();
-    assert!(object.starts_with("app/@1/0/0000000000000001-0000000000000014-"), "{object}");
+    assert!(object.starts_with("app/@0/0000000000000001-0000000000000014-"), "{object}");
 }
 
 #[tokio::test]
@@ -375,7 +382,11 @@ async fn an_object_of_another_history_is_not_taken_for_ours() {
     arrives(&foreign, &elsewhere, "app", "a", Txid(3)).await;
     drop(other);
     log.commit(&name("app"), 3, 20);
-    let path = format!("app/@1/0/{:016x}-{:016x}-{}.seg", 1, 3, log.checksum(&name("app"), Txid(3)));
+    let before = start(options(), &log, vec![store.named("a", SHORT)]);
+    arrives(&log, &store, "app", "a", Txid(3)).await;
+    drop(before);
+    log.forget_progress();
+    let path = store.objects().into_keys().next().unwrap();
     store.put(&path, elsewhere.objects().into_values().next().unwrap());
     let fanout = start(options(), &log, vec![store.named("a", SHORT)]);
     until("the error", || fanout.handle().last_error(&name("app"), "a").is_some()).await;

@@ -25,7 +25,7 @@ async fn an_object_is_not_as_large_as_whoever_asks_for_it_says() {
     for size in [u64::MAX, 1 << 62] {
         let object = v1::RestoreObject {
             source: "local".to_owned(),
-            lineage: 1,
+            start: 1,
             first: 1,
             last: 1,
             level: "0".to_owned(),

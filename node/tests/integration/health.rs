@@ -14,7 +14,7 @@ use crate::alerts::Receiver;
 use crate::machines::Machines;
 use crate::one_machine::{restored, run, sync};
 use crate::support::application::{self, Contents};
-use crate::support::{Process, seawall_in, stdout, wait_for};
+use crate::support::{Advice, Process, seawall_in, stdout, wait_for, words};
 
 const SEED: u64 = 29;
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -175,7 +175,7 @@ fn a_refused_file_is_not_safe_and_is_no_success_at_the_end() {
 
     machine.configure(&format!("databases: [ {{ path: old.db, name: app }} ]\n{BACKUPS}"));
     let process = machine.start();
-    machine.wait_until("not-safe", "It is not shipped");
+    machine.wait_until("not-safe", "old.db does not continue the newest state of `app`");
     assert_eq!(process.terminate(TIMEOUT).code(), Some(3));
 }
 
@@ -281,11 +281,13 @@ fn a_file_that_another_machine_took_over_is_not_safe_and_the_advice_brings_it_ba
     application::write(&machines.database(), SEED, Some(4));
     for index in 0..3 {
         let summary = wait_for_summary(&machines, index, "another machine has taken it over");
-        assert!(summary.starts_with("Not safe since ") && summary.ends_with("--new-lineage app"), "{summary}");
+        assert!(summary.starts_with("Not safe since ") && summary.contains("restart this one"), "{summary}");
     }
+    application::write(&machines.folder(1).join("app.db"), SEED, Some(1));
     machines.stop(1);
     assert_eq!(machines.running[0].take().unwrap().terminate(TIMEOUT).code(), Some(3));
-    machines.start_with(0, &[&["--new-lineage", "app"], &IDLE[..]].concat());
+    let advice = Advice::of(&machines.refusal(0, &[]));
+    machines.start_with(0, &[words(&advice.keep), IDLE.to_vec()].concat());
     wait_for("the first machine ships again", TIMEOUT, || {
         machines.command(0, &["sync", "--receipt", "all", "app"]).status.success()
     });

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 use std::time::Duration;
 
 use rusqlite::Connection;
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::destination_contract::program::find;
 use crate::support::application::{self, Contents};
 use crate::support::s3_server::{BUCKET, KEY, S3Server, SECRET};
-use crate::support::{Cluster, Process, seawall, stdout, wait_for};
+use crate::support::{Cluster, Process, seawall, seawall_in, stdout, wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// A replica of a small database by Litestream 0.5.17, and the databases that Litestream restored from it.
@@ -76,7 +76,12 @@ fn a_replica_is_taken_over_with_its_history() {
     assert!(listed.contains("app") && listed.contains(imported["time"].as_str().unwrap()), "{listed}");
 
     let again = import(&replica, &destination);
-    assert_eq!((&again["created_objects"], &again["lineage"]), (&json!(0), &imported["lineage"]));
+    assert_eq!((&again["created_objects"], &again["generation"]), (&json!(0), &imported["generation"]));
+    let elsewhere = import(&copy_replica(directory.path()), &url(&directory.path().join("elsewhere/app")));
+    assert_eq!(elsewhere["generation"], imported["generation"]);
+    let history = stdout(&seawall(["history", &destination]));
+    let generation = imported["generation"].as_str().unwrap();
+    assert!(history.contains(&format!("generation {generation}: up to txid 19, from Litestream at ")), "{history}");
 }
 
 #[test]
@@ -114,21 +119,39 @@ fn what_is_damaged_is_named_and_what_leads_around_it_is_taken() {
 fn an_import_that_was_interrupted_gives_nothing_back_and_goes_on() {
     let directory = tempfile::tempdir().unwrap();
     let replica = Path::new(KEPT).join("replica");
-    let whole = import(&replica, &url(&directory.path().join("whole/app")));
     let target = directory.path().join("place/app");
     // A file in place of the directory prevents the creation of snapshots.
-    let lineage = target.join(format!("@{}", whole["lineage"].as_str().unwrap()));
-    fs::create_dir_all(&lineage).unwrap();
-    fs::write(lineage.join("snapshot"), "").unwrap();
+    fs::create_dir_all(&target).unwrap();
+    fs::write(target.join("@snapshot"), "").unwrap();
     let output = seawall(["import", &url(&replica), &url(&target)]);
     let message = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.code() == Some(1) && message.contains("snapshot"), "{message}");
     let refused = restore(directory.path(), &url(&target), &[]).unwrap_err();
     assert!(refused.contains("no usable snapshot"), "{refused}");
 
-    fs::remove_file(lineage.join("snapshot")).unwrap();
+    fs::remove_file(target.join("@snapshot")).unwrap();
     assert_eq!(import(&replica, &url(&target))["created_objects"], 3);
     assert!(restore(directory.path(), &url(&target), &[]).unwrap() == kept(19));
+    assert_eq!(fs::read_dir(target.join("@generations")).unwrap().count(), 2, "one take and one start");
+}
+
+#[test]
+fn a_replica_that_does_not_continue_an_earlier_import_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let (replica, destination) = (copy_replica(directory.path()), url(&directory.path().join("place/app")));
+    // Its oldest state has expired.
+    [1, 2, 9].iter().for_each(|level| fs::remove_file(file(&replica, *level, 1, 2)).unwrap());
+    import(&replica, &destination);
+    let before = stdout(&seawall(["history", &destination]));
+    // As if Litestream had begun counting again.
+    fs::remove_dir_all(replica.join("ltx")).unwrap();
+    fs::create_dir_all(replica.join("ltx/9")).unwrap();
+    fs::copy(file(&Path::new(KEPT).join("replica"), 9, 1, 2), file(&replica, 9, 1, 2)).unwrap();
+    let output = seawall(["import", &url(&replica), &destination]);
+    let message = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.code() == Some(1) && message.contains("to another name, such as app-2"), "{message}");
+    assert_eq!(stdout(&seawall(["history", &destination])), before);
+    assert_eq!(import(&replica, &format!("{destination}-2"))["txid"], 2);
 }
 
 #[test]
@@ -159,7 +182,7 @@ fn a_cluster_goes_on_behind_what_was_imported() {
     let arguments = if has_attributes { &arguments[..] } else { &arguments[..2] };
     let replica = url(&Path::new(KEPT).join("replica"));
     let imported = stdout(&seawall(arguments.iter().copied().chain([replica.as_str(), &target])));
-    let lineage = serde_json::from_str::<Value>(&imported).unwrap()["lineage"].as_str().unwrap().to_owned();
+    let generation = serde_json::from_str::<Value>(&imported).unwrap()["generation"].as_str().unwrap().to_owned();
     if has_attributes {
         Connection::open(&database).unwrap().execute("INSERT INTO t (x) VALUES ('before the agent')", []).unwrap();
     }
@@ -173,12 +196,16 @@ fn a_cluster_goes_on_behind_what_was_imported() {
     cluster.sync_until_done("app", "all", TIMEOUT);
 
     let history = stdout(&seawall(["history", &target]));
-    assert!(history.contains(&format!("continues {lineage} after txid 19")), "{history}");
+    assert!(history.contains(&format!("generation {generation}: up to txid 19, ")), "{history}");
+    assert!(
+        history.contains(": txid 20") && !history.contains("lost") && !history.contains("left behind"),
+        "{history}"
+    );
     let rows = |path: &Path| -> i64 {
         Connection::open(path).unwrap().query_row("SELECT count(*) FROM t", [], |row| row.get(0)).unwrap()
     };
     assert_eq!(rows(&cluster.restore(&target, &[]).unwrap()), rows(&database));
-    // Restores to a time must work across both histories.
+    // Restores to a time must work across both generations.
     let ltx = fs::read(format!("{KEPT}/replica/ltx/1/000000000000000a-000000000000000c.ltx")).unwrap();
     let time = seawall_host::time::UnixMillis(i64::from_be_bytes(ltx[32..40].try_into().unwrap()));
     let earlier = cluster.restore(&target, &["--timestamp", &show_time(time)]).unwrap();
@@ -188,6 +215,45 @@ fn a_cluster_goes_on_behind_what_was_imported() {
     let output = seawall(["import", &replica, &format!("{}/app", url(&cluster.path("two")))]);
     let message = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.code() == Some(1) && message.contains("a cluster already ships app to"), "{message}");
+}
+
+/// Imports the stored replica into the directory `backups`, and writes the database that it ends with, without a note.
+fn imported_without_a_note(directory: &Path) -> PathBuf {
+    import(&Path::new(KEPT).join("replica"), &url(&directory.join("backups/app")));
+    fs::write(directory.join("app.db"), kept(19)).unwrap();
+    directory.join("app.db")
+}
+
+/// Backs up `app.db` in `directory` once, with these further `options`.
+fn run_once(directory: &Path, options: &[&str]) -> Output {
+    let sync = ["app.db", "file://backups/app", "--", env!("CARGO_BIN_EXE_seawall"), "sync", "app"];
+    seawall_in(directory, &[&["run"], options, &sync].concat())
+}
+
+#[test]
+fn a_file_without_a_note_goes_on_if_it_is_unchanged() {
+    let directory = tempfile::tempdir().unwrap();
+    imported_without_a_note(directory.path());
+    let synced = stdout(&run_once(directory.path(), &[]));
+    assert!(synced.contains(" txid "), "{synced}");
+    stdout(&seawall(["verify", "--deep", &url(&directory.path().join("backups/app"))]));
+}
+
+#[test]
+fn a_file_without_a_note_that_has_later_commits_goes_on_with_the_option_of_its_refusal() {
+    let directory = tempfile::tempdir().unwrap();
+    let database = imported_without_a_note(directory.path());
+    Connection::open(&database).unwrap().execute("INSERT INTO t (x) VALUES ('later')", []).unwrap();
+    let refused = run_once(directory.path(), &[]);
+    let message = String::from_utf8(refused.stderr).unwrap();
+    assert!(!refused.status.success() && message.contains("shipped from Litestream at "), "{message}");
+    let generation = &message.split_once("`--make-newest ").unwrap().1[..16];
+    stdout(&run_once(directory.path(), &["--make-newest", generation]));
+    let source = url(&directory.path().join("backups/app"));
+    assert!(restore(directory.path(), &source, &["--txid", "19"]).unwrap() == kept(19));
+    restore(directory.path(), &source, &[]).unwrap();
+    let restored = Connection::open(directory.path().join("restored.db")).unwrap();
+    restored.query_row("SELECT 1 FROM t WHERE x = 'later'", [], |_| Ok(())).unwrap();
 }
 
 /// Starts Litestream, which replicates `database` to `replica`, and merges files every second.

@@ -8,7 +8,7 @@ use seawall_host::real::free_port;
 use serde_json::Value;
 
 use crate::support::application::{self, Contents};
-use crate::support::{Process, stdout, wait_for};
+use crate::support::{Advice, Process, stdout, wait_for, words};
 
 const SEED: u64 = 23;
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -95,7 +95,7 @@ impl Machines {
     }
 
     /// Starts the application on a machine, where it must be refused. Returns the error.
-    fn refusal(&mut self, index: usize, flags: &[&str]) -> String {
+    pub fn refusal(&mut self, index: usize, flags: &[&str]) -> String {
         self.start_with(index, &[flags, &APPLICATION].concat());
         assert_eq!(self.running[index].take().unwrap().wait(TIMEOUT).code(), Some(1), "{}", self.log_text(index));
         assert!(!self.folder(index).join("started").exists());
@@ -138,11 +138,16 @@ impl Machines {
         wait_for(&format!("{wanted:?} vote"), TIMEOUT, || self.voters(index) == wanted);
     }
 
-    /// Makes this many commits, and returns the lineage in which they are acknowledged.
+    /// Makes this many commits, and returns the txid with which they are acknowledged.
     fn write(&self, commits: i64) -> String {
         application::write(&self.database(), SEED, Some(commits));
-        let synced = stdout(&self.command(0, &["sync", "--timeout", "60s", "app"]));
-        synced.split_whitespace().skip_while(|word| *word != "lineage").nth(1).unwrap().to_owned()
+        let synced = stdout(&self.command(0, &["sync", "--json", "--timeout", "60s", "app"]));
+        serde_json::from_str::<Value>(&synced).unwrap()["txid"].to_string()
+    }
+
+    /// Checks that the history is still the same: at the destination, `txid` has so many `commits`.
+    fn assert_history_has(&self, txid: &str, commits: i64) {
+        self.restored(0, &["--txid", txid, &self.source()]).assert_equals(&Contents::after(SEED, commits), txid);
     }
 
     pub fn restored(&self, index: usize, arguments: &[&str]) -> Contents {
@@ -159,17 +164,17 @@ fn one_machine_grows_to_three_loses_one_and_shrinks_again() {
     machines.configure("");
     machines.start(0);
     wait_for("the agent runs", TIMEOUT, || machines.command(0, &["sync", "app"]).status.success());
-    let lineage = machines.write(20);
+    let first = machines.write(20);
     machines.stop(0);
 
     machines.list(3);
     (0..3).for_each(|index| machines.start(index));
     machines.wait_for_voters(0, &[0, 1, 2]);
-    assert_eq!(machines.write(20), lineage, "the same history, so nothing is uploaded again");
+    machines.write(20);
 
     // Its disk is lost too, and replaced by an empty one.
     machines.running[2].take().unwrap().kill();
-    assert_eq!(machines.write(5), lineage);
+    machines.write(5);
     std::fs::remove_dir_all(machines.folder(2).join("seawall-data")).unwrap();
     machines.start(2);
     machines.wait_for_voters(1, &[0, 1, 2]);
@@ -195,10 +200,12 @@ fn one_machine_grows_to_three_loses_one_and_shrinks_again() {
     machines.stop(1);
     machines.stop(2);
     writing.kill();
-    assert_eq!(machines.write(5), lineage);
+    machines.write(5);
     stdout(&machines.command(0, &["sync", "--receipt", "all", "--timeout", "60s", "app"]));
     let expected = Contents::after(SEED, application::read_commits(&machines.database()));
     machines.restored(0, &[&machines.source()]).assert_equals(&expected, "from the destination");
+    machines.assert_history_has(&first, 20);
+    assert!(!machines.directory.path().join("backups/app/@snapshot").exists(), "nothing is uploaded again");
 }
 
 #[test]
@@ -207,7 +214,7 @@ fn the_machine_that_is_left_recovers_the_cluster_and_the_others_join_it() {
     machines.list(3);
     (0..3).for_each(|index| machines.start(index));
     machines.wait_for_voters(0, &[0, 1, 2]);
-    let lineage = machines.write(20);
+    let first = machines.write(20);
     (0..3).for_each(|index| machines.running[index].take().unwrap().kill());
     for index in [1, 2] {
         std::fs::remove_dir_all(machines.folder(index).join("seawall-data")).unwrap();
@@ -216,12 +223,12 @@ fn the_machine_that_is_left_recovers_the_cluster_and_the_others_join_it() {
     assert!(recovered.contains("they join by themselves"), "{recovered}");
     (0..3).for_each(|index| machines.start(index));
     machines.wait_for_voters(0, &[0, 1, 2]);
-    assert_eq!(machines.write(5), lineage);
+    machines.write(5);
     stdout(&machines.command(0, &["sync", "--receipt", "all", "--timeout", "60s", "app"]));
     let arguments = ["--config", "seawall.yml", "--database", "app"];
     machines.restored(1, &arguments).assert_equals(&Contents::after(SEED, 25), "from the machines");
     // The history at the destination continues, too.
-    stdout(&machines.command(0, &["sync", "--receipt", "all", "--timeout", "60s", "app"]));
+    machines.assert_history_has(&first, 20);
 }
 
 #[test]
@@ -299,8 +306,10 @@ fn an_application_takes_its_databases_along_and_does_not_start_on_what_it_left_b
 
     machines.running[0].take().unwrap().kill();
     let refusal = machines.refusal(0, &["--take-over"]);
-    assert!(refusal.contains("app.db is out of date: the newest state of"), "{refusal}");
+    assert!(refusal.contains("app.db does not continue the newest state of"), "{refusal}");
 
+    Advice::of(&refusal).restore(&machines.folder(0));
+    assert_eq!(application::read_commits(&machines.database()), 25);
     for end in ["", "-wal", "-shm"] {
         let _ = std::fs::remove_file(machines.folder(0).join(format!("app.db{end}")));
     }
@@ -412,7 +421,8 @@ fn the_copy_of_another_machine_becomes_the_newest_state_only_if_somebody_says_so
         String::from_utf8_lossy(&sync(&machines).stderr).contains("start this one with --take-over")
     });
     machines.running[1].take().unwrap().kill();
-    machines.start_with(1, &["--take-over", "--new-lineage", "app"]);
+    let advice = Advice::of(&machines.refusal(1, &["--take-over"]));
+    machines.start_with(1, &[vec!["--take-over"], words(&advice.keep)].concat());
     wait_for("the second machine ships its copy", TIMEOUT, || sync(&machines).status.success());
     let restored = machines.restored(0, &["--config", "seawall.yml", "--database", "app"]);
     restored.assert_equals(&Contents::after(SEED, 3), "from the machines");

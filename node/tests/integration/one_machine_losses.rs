@@ -175,7 +175,7 @@ fn a_machine_whose_own_data_is_damaged_continues_without_it() {
 }
 
 /// All files below `directory`, except those of unfinished uploads. What is just being created or deleted may be missing.
-fn files_below(directory: &Path) -> Vec<PathBuf> {
+pub fn files_below(directory: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
     let entries = entries.filter(|path| path.extension().is_none_or(|extension| extension != "tmp"));
     entries.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
@@ -210,24 +210,25 @@ fn without_its_own_data_a_machine_continues_at_the_same_place_with_what_differs(
 
     let process = run(directory.path(), &[]);
     application::write(&database, SEED, Some(20));
-    wait_for("the agent answers", TIMEOUT, || directory.path().join("seawall-data").exists() && has("/origin"));
+    wait_for("the agent answers", TIMEOUT, || directory.path().join("seawall-data").exists() && has("/@generations/"));
     sync();
-    wait_for("the hashes of its pages are there", TIMEOUT, || has("/hashes/"));
+    wait_for("the hashes of its pages are there", TIMEOUT, || has("/@hashes/"));
     process.kill();
     std::fs::remove_dir_all(directory.path().join("seawall-data")).unwrap();
     application::write(&database, SEED, Some(10));
 
     let before = bytes_below(&backups);
     let process = run(directory.path(), &[]);
-    wait_for("it has begun another history", TIMEOUT, || {
-        files_below(&backups).iter().filter(|path| path.ends_with("origin")).count() == 2
+    wait_for("it has uploaded", TIMEOUT, || {
+        let (output, copy) = restore(directory.path(), &source);
+        output.status.success() && application::read_commits(&copy) == 30
     });
     sync();
     let uploaded = bytes_below(&backups) - before;
     assert!(before > 12 * MIB && uploaded < MIB, "{uploaded} of {before} bytes");
-    restored(directory.path(), &source).assert_equals(&Contents::after(SEED, 30), "from both histories");
+    restored(directory.path(), &source).assert_equals(&Contents::after(SEED, 30), "from both generations");
 
-    // What the new history is based on gets damaged. Nobody can replace it, but there is a way without it.
+    // What the new generation builds on gets damaged. Nobody can replace it, but there is a way without it.
     let first =
         files_below(&backups).into_iter().max_by_key(|path| path.metadata().map_or(0, |file| file.len())).unwrap();
     let mut bytes = std::fs::read(&first).unwrap();
@@ -235,9 +236,9 @@ fn without_its_own_data_a_machine_continues_at_the_same_place_with_what_differs(
     bytes[middle] ^= 1;
     std::fs::remove_file(&first).unwrap();
     std::fs::write(&first, bytes).unwrap();
-    wait_for("a snapshot", TIMEOUT, || has("/snapshot/"));
     wait_for("the database can be restored", TIMEOUT, || restore(directory.path(), &source).0.status.success());
     restored(directory.path(), &source).assert_equals(&Contents::after(SEED, 30), "after the damage");
+    assert!(has("/@snapshot/"));
     assert!(process.terminate(TIMEOUT).success());
 }
 

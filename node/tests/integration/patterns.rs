@@ -97,3 +97,18 @@ fn databases_are_restored_to_the_files_that_they_were_in() {
     }
     assert_eq!(start(&new), [Some(1), Some(2), Some(3)]);
 }
+
+#[test]
+fn a_database_that_the_old_container_creates_during_a_deploy_arrives_at_the_next_start() {
+    let root = tempfile::tempdir().unwrap();
+    let [old, new] = ["old", "new"].map(|name| machine(root.path(), name, "\"*.db\""));
+    create(&old.join("first.db"), 1);
+    let process = run(&old, &[]);
+    stdout(&seawall_in(&old, &["sync", "first.db"]));
+    stdout(&seawall_in(&new, &["run", "--", "true"]));
+    create(&old.join("second.db"), 2);
+    stdout(&seawall_in(&old, &["sync", "second.db"]));
+    process.kill();
+    stdout(&seawall_in(&new, &["run", "--", "true"]));
+    assert_eq!(application::read_commits(&new.join("second.db")), 2);
+}

@@ -196,7 +196,7 @@ fn readers_see_whole_states_of_a_destination_though_the_follower_is_killed() {
 }
 
 #[test]
-fn a_copy_is_current_at_once_and_survives_mistakes_outages_and_new_histories() {
+fn a_copy_is_current_at_once_and_survives_mistakes_outages_and_new_generations() {
     let (mut cluster, _) = Cluster::shipping("");
     let bank = Bank::new(&cluster);
     cluster.sync_until_done("app", "quorum", TIMEOUT);
@@ -248,10 +248,10 @@ fn a_copy_is_current_at_once_and_survives_mistakes_outages_and_new_histories() {
     copy.wait_for_moves(bank.moves());
     assert_eq!(copy.log().matches("no node could answer").count(), 1, "{}", copy.log());
 
-    // Another history starts.
+    // Another generation begins.
     cluster.take_agent().terminate(TIMEOUT);
     bank.next();
-    cluster.start_agent_with(&["--new-lineage", "app"]);
+    cluster.start_agent_with(&["--take-over"]);
     bank.next();
     copy.wait_for_moves(bank.moves());
     assert!(is_whole());

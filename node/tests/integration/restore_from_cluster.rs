@@ -10,7 +10,7 @@ use seawall_node::restore::{
     ClusterSource, Outcome, RestoreError, RestoreOptions, Restored, Silent, SourceError, When, restore,
 };
 use seawall_proto::object_name::Level;
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::Txid;
 use seawall_proto::segment::SegmentDecoder;
 use seawall_proto::v1;
 use seawall_proto::v1::restore_client::RestoreClient;
@@ -55,19 +55,13 @@ impl Cluster {
         }
     }
 
-    /// A position in the lineage to which the history was shipped.
-    fn in_its_lineage(&self, position: Position) -> Position {
-        let database = self.nodes.iter().flatten().find_map(|node| node.replica().database(&"app".parse().unwrap()));
-        Position { lineage: Lineage(database.unwrap().head.lineage), ..position }
-    }
-
     fn output(&self) -> PathBuf {
         self.directory.path().join("restored.db")
     }
 
     async fn check(&self, node: usize, history: &History, when: When, expected: u64) {
         let restored = self.restore(&[node], &self.output(), false, when).await.unwrap();
-        let expected = self.in_its_lineage(history.position(expected));
+        let expected = history.position(expected);
         assert_eq!(restored.position, expected, "node {node}, {when:?}, {:?}", restored.sources);
         assert!(std::fs::read(self.output()).unwrap() == history.states[expected.txid.0 as usize].file());
     }
@@ -105,7 +99,7 @@ async fn every_node_gives_back_the_newest_state_and_any_earlier_one() {
     cluster.nodes[0].take().unwrap().shutdown(TEST_TIMEOUT).await;
     cluster.wait(1, |status| status.leader > 1).await;
     let restored = cluster.restore(&[0, 1], &cluster.output(), false, When::Newest).await.unwrap();
-    assert_eq!(restored.position, cluster.in_its_lineage(history.position(100)));
+    assert_eq!(restored.position, history.position(100));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -123,7 +117,7 @@ async fn a_node_left_alone_gives_what_it_has_only_when_asked_for() {
     assert!(matches!(error, RestoreError::Source(SourceError::Unusable { .. })), "{error}");
     assert!(error.to_string().contains("--allow-stale"), "{error}");
     let restored = cluster.restore(&[0, 1, 2], &cluster.output(), true, When::Newest).await.unwrap();
-    assert_eq!(restored.position, cluster.in_its_lineage(history.position(20)));
+    assert_eq!(restored.position, history.position(20));
     assert!(std::fs::read(cluster.output()).unwrap() == history.states[20].file());
 }
 

@@ -4,7 +4,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crate::support::copies::{SEED, assert_refused, duplicate, note_of, restore_after_a_blind_start, ship, stopped};
+use crate::support::copies::{
+    SEED, assert_refused, assert_the_mount_needs_a_choice, duplicate, keep_the_file, noted_txid, ship, start_blind,
+    stopped, take_the_backup,
+};
 use crate::support::{Cluster, Process, application, seawall, stdout, wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -34,26 +37,25 @@ fn a_restored_file_is_out_of_date_after_a_loss_too_until_somebody_chooses_it() {
     let (mut cluster, original) = stopped();
     let stale = standby(&cluster);
     ship(&mut cluster, &original, 5);
+    let replaced = cluster.sync_until_done("app", "all", TIMEOUT).to_string();
     cluster.take_agent().kill();
     cluster.lose_nodes();
     cluster.start_nodes();
     let refusal = assert_refused(&mut cluster, &stale);
-    assert!(refusal.contains("/app.db, but this file is at txid") && refusal.contains(" s behind"), "{refusal}");
+    assert!(refusal.contains("/app.db. The file is at the earlier txid"), "{refusal}");
     application::write(&stale, SEED, Some(1));
-    assert_refused(&mut cluster, &stale);
+    let refusal = assert_refused(&mut cluster, &stale);
 
-    cluster.start_agent_with(&["--new-lineage", "app"]);
-    cluster.sync_until_done("app", "all", TIMEOUT);
+    keep_the_file(&mut cluster, &stale, &refusal);
     cluster.take_agent().kill();
     cluster.lose_nodes();
     cluster.start_nodes();
     let current = standby(&cluster);
     ship(&mut cluster, &current, 2);
-    // Two lineages later, a restore still says what is missing.
-    let (output, source) = (cluster.path("last.db"), format!("file://{}/app", cluster.path("one").display()));
-    let warnings = String::from_utf8(seawall(["restore", "-o", output.to_str().unwrap(), &source]).stderr).unwrap();
-    assert!(warnings.contains("left out") && warnings.contains("/app.db"), "{warnings}");
-    assert_eq!(application::read_commits(&output), 8);
+    assert_eq!(application::read_commits(&current), 8);
+    // Two clusters later, the state that was replaced is still in the history.
+    let source = format!("file://{}/app", cluster.path("one").display());
+    assert_eq!(application::read_commits(&cluster.restore(&source, &["--txid", &replaced]).unwrap()), 10);
 }
 
 #[test]
@@ -64,14 +66,12 @@ fn a_copy_that_was_left_behind_is_followed_after_a_loss_once_the_newest_state_is
     cluster.take_agent().kill();
     cluster.lose_nodes();
     cluster.start_nodes();
-    assert_refused(&mut cluster, &old);
-    let source = format!("file://{}/app", cluster.path("one").display());
-    stdout(&seawall(["restore", "--force", "-o", old.to_str().unwrap(), &source]));
-    ship(&mut cluster, &old, 2);
+    let refusal = assert_refused(&mut cluster, &old);
+    take_the_backup(&mut cluster, &old, &refusal, 10);
 }
 
 #[test]
-fn after_a_loss_a_restore_over_the_original_must_come_from_the_destination_that_is_ahead() {
+fn after_a_loss_a_restore_over_the_original_from_a_destination_that_lags_is_announced() {
     let (mut cluster, database) = stopped();
     let [one, two, behind] = ["one", "two", "behind"].map(|name| cluster.path(name));
     stdout(&Command::new("cp").arg("-a").args([&two, &behind]).output().unwrap());
@@ -79,16 +79,13 @@ fn after_a_loss_a_restore_over_the_original_must_come_from_the_destination_that_
     cluster.take_agent().kill();
     cluster.lose_nodes();
     cluster.start_nodes();
-    let restore_from = |place: &Path| {
-        let source = format!("file://{}/app", place.display());
-        stdout(&seawall(["restore", "--force", "-o", database.to_str().unwrap(), &source]));
-    };
-    restore_from(&behind);
-    assert_refused(&mut cluster, &database);
-    let number = note_of(&database).copy;
-    restore_from(&one);
-    ship(&mut cluster, &database, 1);
-    assert_ne!(note_of(&database).copy, number, "it would bridge a gap in the line of descent as the same file");
+    let source = |place: &Path| format!("file://{}/app", place.display());
+    stdout(&seawall(["restore", "--force", "-o", database.to_str().unwrap(), &source(&behind)]));
+    // It is at the writer's own path, and of the newest state's generation.
+    ship(&mut cluster, &database, 0);
+    let log = cluster.log_of("node1");
+    let txid = log.split_once("`seawall restore --txid ").expect(&log).1.split('`').next().unwrap();
+    assert_eq!(application::read_commits(&cluster.restore(&source(&one), &["--txid", txid]).unwrap()), 10);
 }
 
 #[test]
@@ -100,14 +97,14 @@ fn a_standby_that_was_killed_is_followed_after_a_loss_only_if_it_had_the_last_co
         let mut command = Command::new(env!("CARGO_BIN_EXE_seawall"));
         command.args(["restore", "--follow", &source, "-o"]).arg(standby);
         let follower = Process::new(command.stderr(Stdio::null()).spawn().unwrap(), "follower");
-        wait_for("the standby", TIMEOUT, || note_of(standby).state.is_some());
+        wait_for("the standby", TIMEOUT, || noted_txid(standby) > 0);
         follower
     });
     let ([stale, current], [first, second]) = (standbys, followers);
     first.kill();
     ship(&mut cluster, &original, 5);
     let txid = cluster.sync("app", "all", "60s").unwrap()["txid"].clone();
-    wait_for("the note", TIMEOUT, || txid == note_of(&current).stopped_at);
+    wait_for("the note", TIMEOUT, || txid == noted_txid(&current));
     second.kill();
     cluster.take_agent().kill();
     cluster.lose_nodes();
@@ -117,11 +114,11 @@ fn a_standby_that_was_killed_is_followed_after_a_loss_only_if_it_had_the_last_co
 }
 
 #[test]
-fn an_old_restore_that_was_followed_while_a_destination_was_away_is_a_fork_there() {
+fn an_old_restore_that_was_followed_while_a_destination_was_away_uploads_nothing_there() {
     let (mut cluster, original) = stopped();
     let stale = standby(&cluster);
     ship(&mut cluster, &original, 5);
     cluster.take_agent().kill();
-    let asked = restore_after_a_blind_start(&mut cluster, &stale).unwrap_err();
-    assert!(asked.contains("with --lineage:"), "{asked}");
+    start_blind(&mut cluster, &stale);
+    assert_the_mount_needs_a_choice(&mut cluster, &stale, 10);
 }

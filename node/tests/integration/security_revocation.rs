@@ -147,7 +147,7 @@ fn the_certificate_of_a_removed_node_is_refused_and_the_audit_log_tells_of_all()
         .stderr(fs::File::create(cluster.path("second.log")).unwrap())
         .spawn();
     let _second = Process::new(second.unwrap(), "second agent");
-    let restored = format!("txid {txid} of lineage");
+    let restored = format!("txid {txid}");
     let expected: [&[(&str, &str)]; 6] = [
         &[("event", "claim"), ("result", "done"), ("token", "app"), ("certificate", "seawall://test/agent/app")],
         &[("event", "restore"), ("result", "done"), ("certificate", "seawall://test/node/3"), ("details", &restored)],

@@ -97,7 +97,7 @@ async fn asked_of(caller: &Caller, database: &str) -> Vec<(&'static str, Code, S
     let database = database.to_owned();
     let mut ingest = caller.ingest();
     let mut restore = RestoreClient::new(caller.channel.clone());
-    let open = v1::AppendOpen { database: database.clone(), lineage: 1, epoch: 1, agent_id: 7, database_bytes: 0 };
+    let open = v1::AppendOpen { database: database.clone(), incarnation: 1, epoch: 1, agent_id: 7, database_bytes: 0 };
     let open = futures::stream::iter([v1::AppendRequest { message: Some(Message::Open(open)) }]);
     let appended = match ingest.append(open.chain(futures::stream::pending())).await {
         // An accepted stream sends nothing until there is news.
@@ -107,7 +107,7 @@ async fn asked_of(caller: &Caller, database: &str) -> Vec<(&'static str, Code, S
         },
         Err(status) => Err(status),
     };
-    let hashes = v1::PageHashesRequest { database: database.clone(), lineage: 1, txid: 0 };
+    let hashes = v1::PageHashesRequest { database: database.clone(), incarnation: 1, txid: 0 };
     let hashes = match ingest.page_hashes(hashes).await {
         Ok(chunks) => chunks.into_inner().message().await.map(|_| ()),
         Err(status) => Err(status),
@@ -272,11 +272,11 @@ async fn a_call_that_waits_ends_with_its_token() {
     let caller = it.call(Role::Agent, Some(&token)).await;
     let claimed = caller.claim("app").await.unwrap().outcome;
     let Some(v1::claim_response::Outcome::Granted(granted)) = claimed else { panic!("{claimed:?}") };
-    let lineage = granted.head.unwrap().lineage;
+    let incarnation = granted.head.unwrap().incarnation;
     // Transaction 1 will never arrive.
     let receipt = v1::AwaitReceiptRequest {
         database: "app".to_owned(),
-        lineage,
+        incarnation,
         txid: 1,
         timeout_ms: u32::MAX,
         ..Default::default()

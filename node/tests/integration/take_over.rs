@@ -8,22 +8,28 @@ use std::time::Duration;
 
 use crate::one_machine::run;
 use crate::support::application::{self, Contents, read_commits};
-use crate::support::{Process, seawall, wait_for};
+use crate::support::{Advice, Process, options_to_start_with, seawall, wait_for, words};
 
 const SEED: u64 = 17;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// An application that does nothing until it is stopped.
 const IDLE: &str = "trap exit TERM; echo > started; while :; do sleep 0.05; done";
 
-/// The options that a message tells people to start with: the last words in backticks.
-fn advised_options(message: &str) -> Vec<&str> {
-    message.rsplit('`').nth(1).unwrap().split(' ').collect()
-}
-
 /// Destinations, and machines that use them.
 struct Deployment {
     directory: tempfile::TempDir,
     destinations: &'static [&'static str],
+}
+
+/// A test that fails shows what the machines have logged.
+impl Drop for Deployment {
+    fn drop(&mut self) {
+        for disk in fs::read_dir(self.directory.path()).unwrap().flatten().filter(|_| std::thread::panicking()) {
+            if let Ok(log) = fs::read_to_string(disk.path().join("run.log")) {
+                eprintln!("{}:\n{log}", disk.file_name().display());
+            }
+        }
+    }
 }
 
 /// A machine with its own disk.
@@ -103,6 +109,22 @@ impl Deployment {
         self.start(name, "cat app.db > /dev/null").process.wait(TIMEOUT).code()
     }
 
+    /// Starts the application on the disk `name`, where it must be refused. Returns the log.
+    fn refusal(&self, name: &str) -> String {
+        let mut machine = self.start(name, IDLE);
+        assert_eq!(machine.process.wait(TIMEOUT).code(), Some(1), "{}", machine.log());
+        assert!(!machine.disk.join("started").exists());
+        machine.log()
+    }
+
+    /// Starts a machine with the `options` that a message has advised, and waits for a receipt.
+    fn join_with(&self, name: &str, options: &[String]) -> Machine {
+        let machine = self.start_with(name, &words(options), IDLE);
+        machine.wait_started();
+        machine.sync().unwrap();
+        machine
+    }
+
     /// The records at the first destination, lowest first.
     fn records(&self) -> Vec<PathBuf> {
         let records = fs::read_dir(self.path("backups/app/@generations")).unwrap();
@@ -111,7 +133,7 @@ impl Deployment {
         records
     }
 
-    /// The number of commits in a restore without a lineage, or its error.
+    /// The number of commits in a restore with these `options`, or its error.
     fn restore(&self, options: &[&str]) -> Result<i64, String> {
         let copy = self.path("copy.db");
         let arguments = ["restore", "--force", &self.url(), "-o", copy.to_str().unwrap()];
@@ -164,15 +186,15 @@ fn a_deploy_to_another_disk_loses_nothing_acknowledged_and_the_old_machine_is_to
     old.write(2);
     let error = old.sync().unwrap_err();
     assert!(error.contains("second/app.db took over app at"), "{error}");
-    assert!(old.log().contains("ERROR") && old.log().contains("Stop this process"), "{}", old.log());
-    // The restore needs no `--lineage`, and reports what only the old machine has.
+    assert!(old.log().contains("ERROR") && old.log().contains("stop this process"), "{}", old.log());
     assert_eq!(deployment.restore(&[]), Ok(15));
 
     // The old machine still uploads what it has, and then ends.
     assert_eq!(old.process.terminate(Duration::from_secs(15)).code(), Some(3));
     let history = String::from_utf8(seawall(["history", &deployment.url()]).stdout).unwrap();
-    let lineage = history.split_whitespace().nth(2).unwrap().trim_end_matches(',');
-    assert_eq!(deployment.restore(&["--lineage", lineage]), Ok(12), "{history}");
+    let generation = &error.split_once("`--generation ").unwrap().1[..16];
+    assert!(history.contains("left behind") && history.contains(generation), "{history}");
+    assert_eq!(deployment.restore(&["--generation", generation]), Ok(12), "{history}");
     new.sync().unwrap();
     new.process.kill();
     let next = deployment.join("third");
@@ -180,6 +202,33 @@ fn a_deploy_to_another_disk_loses_nothing_acknowledged_and_the_old_machine_is_to
     next.write(1);
     next.sync().unwrap();
     assert_eq!(deployment.restore(&[]), Ok(16));
+}
+
+#[test]
+fn a_machine_that_is_configured_to_stop_ends_its_application_after_a_takeover() {
+    let deployment = Deployment::new();
+    let (disk, backups) = (deployment.disk("first"), deployment.path("backups"));
+    let config = format!(
+        "databases: [ {{ path: app.db, name: app }} ]\ndestinations: [ 'file://{}' ]\non-takeover: stop\n",
+        backups.display()
+    );
+    fs::write(disk.join("seawall.yml"), config).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_seawall"));
+    command.args(["run", "--", "sh", "-c", IDLE]).current_dir(&disk).stdin(Stdio::null());
+    let child = command.stderr(File::create(disk.join("run.log")).unwrap()).spawn().unwrap();
+    let mut old = Machine { disk, process: Process::new(child, "first") };
+    old.wait_started();
+    application::create(&old.database());
+    old.write(3);
+    old.sync().unwrap();
+
+    let new = deployment.join("second");
+    new.write(1);
+    new.sync().unwrap();
+    old.write(2);
+    assert_eq!(old.process.wait(TIMEOUT).code(), Some(3), "{}", old.log());
+    assert!(old.log().contains("stopping, because of `on-takeover: stop`"), "{}", old.log());
+    assert_eq!(deployment.restore(&[]), Ok(4));
 }
 
 #[test]
@@ -194,8 +243,7 @@ fn who_takes_over_and_dies_before_it_writes_leaves_everything_as_it_was() {
     assert_eq!(old.process.terminate(TIMEOUT).code(), Some(3));
     assert_eq!(deployment.restore(&[]), Ok(13), "everything that is there, promised or not");
 
-    let old = deployment.start_with("first", &advised_options(&error), IDLE);
-    old.wait_started();
+    let old = deployment.join_with("first", &options_to_start_with(&error));
     old.write(1);
     old.sync().unwrap();
     let next = deployment.join("third");
@@ -214,9 +262,10 @@ fn of_two_that_take_over_at_once_one_is_told() {
     both[0].write(1);
     both[1].write(2);
     let synced = [both[0].sync(), both[1].sync()];
+    // The words depend on how far the loser had come, but they name the winner.
     let kept = match &synced {
-        [Ok(()), Err(error)] if error.contains("took over") => 11,
-        [Err(error), Ok(())] if error.contains("took over") => 12,
+        [Ok(()), Err(error)] if error.contains("second/app.db") => 11,
+        [Err(error), Ok(())] if error.contains("third/app.db") => 12,
         other => panic!("{other:?}"),
     };
     assert_eq!(deployment.restore(&[]), Ok(kept));
@@ -255,7 +304,7 @@ fn a_console_that_only_reads_gives_the_database_back() {
     assert_eq!(deployment.restore(&[]), Ok(12));
 
     // A console with what it restored earlier does not start, and fences nobody.
-    assert_eq!(deployment.console("desktop"), Some(1));
+    Advice::of(&deployment.refusal("desktop"));
     production.write(1);
     production.sync().unwrap();
     assert_eq!(deployment.restore(&[]), Ok(13));
@@ -272,7 +321,7 @@ fn a_console_that_comes_back_with_an_old_state_uploads_nothing() {
     let laptop = deployment.disk("laptop");
     let _running = run(&laptop, &["app.db", &deployment.url()]);
     application::write(&laptop.join("app.db"), SEED, Some(5));
-    wait_for("the refusal", TIMEOUT, || sync(&laptop).unwrap_err().contains("took over app at"));
+    wait_for("the refusal", TIMEOUT, || sync(&laptop).unwrap_err().contains("does not continue the newest state"));
     production.write(1);
     production.sync().unwrap();
     assert_eq!(deployment.restore(&[]), Ok(12));
@@ -287,17 +336,59 @@ fn the_advice_after_staging_has_written_brings_production_back() {
     assert!(staging.process.terminate(TIMEOUT).success());
     production.write(1);
     let error = production.sync().unwrap_err();
-    assert!(error.contains("delete Seawall's data directory"), "{error}");
     assert_eq!(production.process.terminate(TIMEOUT).code(), Some(3));
 
-    fs::remove_dir_all(production.disk.join(".app.db-seawall")).unwrap();
-    let production = deployment.start_with("first", &advised_options(&error), IDLE);
-    production.wait_started();
-    production.sync().unwrap();
+    let production = deployment.join_with("first", &options_to_start_with(&error));
     assert_eq!(deployment.restore(&[]), Ok(11));
     production.write(1);
     production.sync().unwrap();
     assert_eq!(read_commits(&deployment.join("next").database()), 12);
+}
+
+#[test]
+fn an_old_disk_with_commits_of_its_own_is_refused_and_either_advice_works() {
+    for (keeps_the_file, commits) in [(true, 12), (false, 15)] {
+        let deployment = Deployment::new();
+        let old = deployment.begin(10);
+        let new = deployment.join("second");
+        new.write(5);
+        assert!(new.process.terminate(TIMEOUT).success());
+        old.write(2);
+        assert_eq!(old.process.terminate(TIMEOUT).code(), Some(3));
+
+        let advice = Advice::of(&deployment.refusal("first"));
+        if !keeps_the_file {
+            advice.restore(&old.disk);
+        }
+        let old = deployment.join_with("first", if keeps_the_file { &advice.keep } else { &advice.then });
+        assert_eq!((read_commits(&old.database()), deployment.restore(&[])), (commits, Ok(commits)));
+        // Once is enough.
+        old.process.kill();
+        let old = deployment.join("first");
+        old.write(1);
+        old.sync().unwrap();
+        assert_eq!(read_commits(&deployment.join("third").database()), commits + 1);
+    }
+}
+
+#[test]
+fn a_refused_file_can_be_restored_while_seawall_runs() {
+    let deployment = Deployment::new();
+    assert!(deployment.begin(10).process.terminate(TIMEOUT).success());
+    let new = deployment.join("second");
+    new.write(5);
+    assert!(new.process.terminate(TIMEOUT).success());
+    let disk = deployment.disk("first");
+    let _running = run(&disk, &["app.db", &deployment.url()]);
+    let mut error = String::new();
+    wait_for("the refusal", TIMEOUT, || {
+        error = sync(&disk).unwrap_err();
+        error.contains("does not continue the newest state")
+    });
+    Advice::of(&error).restore(&disk);
+    application::write(&disk.join("app.db"), SEED, Some(1));
+    wait_for("a receipt", TIMEOUT, || sync(&disk).is_ok());
+    assert_eq!(deployment.restore(&[]), Ok(16));
 }
 
 #[test]
@@ -413,7 +504,7 @@ fn an_old_copy_of_the_destination_gives_no_receipt_until_it_can_restore() {
 }
 
 #[test]
-fn a_copy_of_a_machine_takes_over_and_the_original_uploads_nothing_more() {
+fn a_copy_of_a_machine_takes_over_only_if_it_is_chosen_and_the_original_is_told() {
     let deployment = Deployment::new();
     assert!(deployment.begin(10).process.terminate(TIMEOUT).success());
     let [original, copy] = ["first", "copy"].map(|name| deployment.path(name));
@@ -421,26 +512,26 @@ fn a_copy_of_a_machine_takes_over_and_the_original_uploads_nothing_more() {
     let old = deployment.join("first");
     old.write(1);
     old.sync().unwrap();
-    let copy = deployment.join("copy");
+    let copy = deployment.join_with("copy", &Advice::of(&deployment.refusal("copy")).keep);
     copy.write(3);
     copy.sync().unwrap();
 
     old.write(5);
     let error = old.sync().unwrap_err();
-    assert!(error.contains("copy/app.db was started with a copy of this machine's data"), "{error}");
+    assert!(error.contains("copy/app.db took over"), "{error}");
     assert_eq!(deployment.restore(&[]), Ok(13));
 
     // The owner decides for the original.
     copy.process.kill();
     old.process.kill();
-    let old = deployment.join("first");
+    let old = deployment.join_with("first", &options_to_start_with(&error));
     old.write(1);
     old.sync().unwrap();
     assert_eq!(deployment.restore(&[]), Ok(17));
 }
 
 #[test]
-fn who_brings_a_file_of_its_own_settles_nothing() {
+fn who_brings_an_old_file_is_refused_and_fences_nobody() {
     let deployment = Deployment::new();
     let old = deployment.begin(10);
     let copy = deployment.disk("second").join("app.db");
@@ -448,13 +539,17 @@ fn who_brings_a_file_of_its_own_settles_nothing() {
     fs::copy(deployment.path("copy.db"), &copy).unwrap();
     old.write(1);
     old.sync().unwrap();
+    // The eleventh commit was acknowledged, but the other machine never had it.
+    let log = deployment.refusal("second");
+    assert!(log.contains("The file is at the earlier txid"), "{log}");
+    old.write(1);
+    old.sync().unwrap();
+
+    Advice::of(&log).restore(&deployment.disk("second"));
     let other = deployment.join("second");
     other.write(3);
     other.sync().unwrap();
-    old.write(1);
-    assert!(old.sync().unwrap_err().contains("took over"));
-    // The eleventh commit was acknowledged, but the other machine never had it.
-    assert!(deployment.restore(&[]).unwrap_err().contains("--lineage"));
+    assert_eq!(deployment.restore(&[]), Ok(15));
 }
 
 #[test]
@@ -464,10 +559,9 @@ fn two_databases_at_one_url_are_noticed() {
     let blog = deployment.disk("second").join("app.db");
     application::create(&blog);
     application::write(&blog, SEED + 1, Some(3));
-    let blog = deployment.join("second");
-    blog.sync().unwrap();
-    let log = blog.log();
-    assert!(log.contains("first/app.db") && log.contains("give it another name or URL"), "{log}");
+    let log = deployment.refusal("second");
+    assert!(log.contains("first/app.db") && log.contains("give one of them another name or URL"), "{log}");
+    let _blog = deployment.join_with("second", &Advice::of(&log).keep);
     shop.write(1);
     let error = shop.sync().unwrap_err();
     assert!(error.contains("second/app.db took over") && error.contains("If these are two databases"), "{error}");
@@ -525,28 +619,4 @@ fn an_application_is_not_started_while_the_directory_above_its_backups_is_missin
     assert!(!new.disk.join("started").exists());
     fs::create_dir(deployment.path("mount")).unwrap();
     new.wait_started();
-}
-
-#[test]
-fn what_earlier_containers_left_expires_and_records_do_not_pile_up() {
-    let deployment = Deployment::new();
-    let folders = || fs::read_dir(deployment.path("backups/app")).unwrap().map(|folder| folder.unwrap().path());
-    let lineages = || folders().filter(|folder| folder.join("origin").exists()).count();
-    assert!(deployment.begin(10).process.terminate(TIMEOUT).success());
-    for (number, days_ago) in [90, 80, 70].into_iter().enumerate() {
-        // What was stored since the last time becomes that old.
-        let aged = Command::new("find")
-            .arg(deployment.path("backups"))
-            .args(["-type", "f", "-mtime", "-1", "-exec", "touch", "-d", &format!("{days_ago} days ago"), "{}", "+"])
-            .status();
-        assert!(aged.unwrap().success());
-        let container = deployment.join(&format!("container-{number}"));
-        container.write(1);
-        container.sync().unwrap();
-        // Its own, and the last one from before the retention.
-        wait_for("the expiry", TIMEOUT, || lineages() == 2);
-        assert!(container.process.terminate(TIMEOUT).success());
-    }
-    assert_eq!(deployment.records().len(), 2);
-    assert_eq!(deployment.restore(&[]), Ok(13));
 }

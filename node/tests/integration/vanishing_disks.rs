@@ -9,7 +9,7 @@ use seawall_host::real::free_port;
 use crate::one_machine::run;
 use crate::support::application::{self, Contents};
 use crate::support::encryption::{IDENTITY, RECIPIENT};
-use crate::support::{seawall_in, stdout, wait_for};
+use crate::support::{Advice, seawall_in, stdout, wait_for};
 
 const SEED: u64 = 23;
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -121,12 +121,11 @@ fn the_application_does_not_start_on_an_old_disk_once_another_has_committed() {
     application::write(&machine("new/app.db"), SEED, Some(2));
     stdout(&start("new", &["true"]));
     let log = refusal(&machine("old"), start("old", &["touch", "started"]));
-    assert!(log.contains("is out of date here") && log.contains(" s behind"), "{log}");
-    // The file itself says that it is of an earlier lineage.
+    assert!(log.contains("new/app.db. The file is at the earlier txid"), "{log}");
     std::fs::remove_dir_all(machine("old/.app.db-seawall")).unwrap();
     let log = refusal(&machine("old"), start("old", &["touch", "started"]));
-    assert!(log.contains("app.db is out of date: the newest state of"), "{log}");
-    std::fs::remove_dir_all(machine("old")).unwrap();
+    assert!(log.contains("app.db does not continue the newest state of"), "{log}");
+    Advice::of(&log).restore(&machine("old"));
     stdout(&start("old", &["true"]));
     assert_eq!(application::read_commits(&machine("old/app.db")), 7);
 }

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use seawall_proto::object_name::ObjectName;
+use seawall_history::{Generation, GenerationId, Record, RecordKind, Takeover, Timeline};
+use seawall_proto::object_name::{ObjectName, record_name};
 use serde_json::{Value, json};
 use testkit::history::History;
 
@@ -40,7 +41,8 @@ fn a_directory_tells_which_databases_it_holds() {
     let listed: Value = serde_json::from_str(&stdout(&seawall(["databases", "--json", &url]))).unwrap();
     let stored = history.log(1, 20).1.len() + history.snapshot(10).1.len();
     let expected = json!({
-        "name": "app", "lineage": "1", "txid": 20, "checksum": history.states[20].checksum().to_string(),
+        "name": "app", "generation": "0000000000000002", "txid": 20,
+        "checksum": history.states[20].checksum().to_string(),
         "time": "2023-11-14T22:13:40.000Z", "size_bytes": history.states[20].file().len(),
         "stored_bytes": stored,
         "source": url, "problem": null,
@@ -102,10 +104,30 @@ fn all_databases_are_restored_and_what_fails_is_named() {
     stdout(&seawall([&whole[..], &["--force", "--timestamp", "2023-11-14T22:13:23Z"]].concat()));
     ["app.db", "tenants/acme.db", "x.db", "broken.db"].iter().for_each(|name| restored(name, 3));
     let planned = stdout(&seawall(["restore", "--all", "--dry-run", &url]));
-    assert!(planned.contains("tenants/acme lineage 1 txid 5: 1 object,"), "{planned}");
+    assert!(planned.contains("tenants/acme txid 5: 1 object,"), "{planned}");
 
     fails(&[&whole[..], &["--txid", "3"]].concat(), 2, &["cannot be used with"]);
     fails(&["restore", "--all", "-o", "out", &format!("{url}/nope")], 1, &["no database found at"]);
+}
+
+#[test]
+fn a_database_whose_history_has_ended_with_a_removal_is_left_out() {
+    let directory = tempfile::tempdir().unwrap();
+    let history = History::random(3, 1);
+    let url = write_destination(directory.path(), &["app", "removed"].map(|name| (name, vec![history.log(1, 3)])));
+    let generation = Generation { id: GenerationId(7), cluster: [1; 16], index: 1, takeover: Takeover::Auto };
+    let (kind, timeline) = (RecordKind::Removal, Timeline::removed(3));
+    let removal = Record { kind, generation, settled: None, timeline, holder: String::new(), time_ms: 0 };
+    let path = directory.path().join("backups/removed").join(record_name(3));
+    std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+    std::fs::write(path, removal.encode()).unwrap();
+
+    let listed = stdout(&seawall(["databases", &url]));
+    assert!(listed.contains("\napp ") && !listed.contains("\nremoved "), "{listed}");
+    let out = directory.path().join("out");
+    stdout(&seawall(["restore", "--all", "-o", out.to_str().unwrap(), &url]));
+    assert!(out.join("app.db").exists() && !out.join("removed.db").exists());
+    fails(&["history", &format!("{url}/removed")], 1, &["has no backup of removed"]);
 }
 
 #[test]

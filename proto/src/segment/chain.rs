@@ -22,9 +22,6 @@ impl Chain {
         };
         let (before, header) = (&last.header, &next.header);
         let first = header.first;
-        if before.lineage != header.lineage {
-            return Err(MergeError::Lineage { expected: before.lineage, found: header.lineage });
-        }
         if before.last.next() != first {
             return Err(MergeError::NotAdjacent { last: before.last, first });
         }

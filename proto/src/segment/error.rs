@@ -2,7 +2,7 @@
 
 use super::header::{InvalidHeader, SegmentKind};
 use crate::checksum::Checksum;
-use crate::position::{Lineage, PageNumber, PageSize, Txid};
+use crate::position::{PageNumber, PageSize, Txid};
 
 /// Why the encoder refused its input. The segment is then unusable: begin a new one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -164,14 +164,6 @@ pub enum MergeError {
         after: Txid,
         /// What is wrong.
         cause: SegmentError,
-    },
-    /// The segments are of different lineages.
-    #[error("lineage {found} does not continue lineage {expected}")]
-    Lineage {
-        /// The lineage of the segments before.
-        expected: Lineage,
-        /// The lineage of the next segment.
-        found: Lineage,
     },
     /// A segment has only one page size.
     #[error("the page size changes from {} to {} bytes at transaction {first}: cut there", expected.bytes(), found.bytes())]

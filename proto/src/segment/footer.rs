@@ -22,7 +22,7 @@ pub struct SegmentFooter {
 
 impl SegmentFooter {
     /// Its length in bytes.
-    pub const LEN: usize = 128;
+    pub const LEN: usize = 120;
 
     /// How many bytes of the segment's end [`SegmentIndex::parse`](super::SegmentIndex::parse) needs: the tables and
     /// the footer.
@@ -40,17 +40,17 @@ impl SegmentFooter {
         let mut out = [0; Self::LEN];
         let (checked, end) = out.split_at_mut(Self::LEN - 8);
         checked[..DESCRIPTION_LEN].copy_from_slice(&summary.header.description());
-        checked[40..48].copy_from_slice(&summary.checksum_after.0.to_le_bytes());
-        checked[48..56].copy_from_slice(&summary.first_commit_time_ms.to_le_bytes());
-        checked[56..64].copy_from_slice(&summary.last_commit_time_ms.to_le_bytes());
-        checked[64..68].copy_from_slice(&summary.page_count.to_le_bytes());
-        checked[68..72].copy_from_slice(&self.crc_before.to_le_bytes());
-        checked[72..80].copy_from_slice(&summary.transactions.to_le_bytes());
-        checked[80..88].copy_from_slice(&summary.pages.to_le_bytes());
-        checked[88..96].copy_from_slice(&summary.frames.to_le_bytes());
-        checked[96..104].copy_from_slice(&self.table_offset.to_le_bytes());
-        checked[104..112].copy_from_slice(&self.index_offset.to_le_bytes());
-        checked[112..120].copy_from_slice(&self.offset().to_le_bytes());
+        checked[32..40].copy_from_slice(&summary.checksum_after.0.to_le_bytes());
+        checked[40..48].copy_from_slice(&summary.first_commit_time_ms.to_le_bytes());
+        checked[48..56].copy_from_slice(&summary.last_commit_time_ms.to_le_bytes());
+        checked[56..60].copy_from_slice(&summary.page_count.to_le_bytes());
+        checked[60..64].copy_from_slice(&self.crc_before.to_le_bytes());
+        checked[64..72].copy_from_slice(&summary.transactions.to_le_bytes());
+        checked[72..80].copy_from_slice(&summary.pages.to_le_bytes());
+        checked[80..88].copy_from_slice(&summary.frames.to_le_bytes());
+        checked[88..96].copy_from_slice(&self.table_offset.to_le_bytes());
+        checked[96..104].copy_from_slice(&self.index_offset.to_le_bytes());
+        checked[104..112].copy_from_slice(&self.offset().to_le_bytes());
         end[..4].copy_from_slice(&crc32c::crc32c(checked).to_le_bytes());
         end[4..].copy_from_slice(&END_MAGIC);
         out
@@ -63,7 +63,7 @@ impl SegmentFooter {
     /// [`SegmentError`] unless these are the last bytes of a segment of a known version.
     pub fn parse(bytes: &[u8; Self::LEN]) -> Result<Self, SegmentError> {
         // Only the footer itself says where it begins.
-        let offset = u64::from_le_bytes(std::array::from_fn(|i| bytes[112 + i]));
+        let offset = u64::from_le_bytes(std::array::from_fn(|i| bytes[104 + i]));
         let damaged = |what| SegmentError::Damaged { offset, what };
         let u32_at = |at: usize| u32::from_le_bytes(std::array::from_fn(|i| bytes[at + i]));
         let u64_at = |at: usize| u64::from_le_bytes(std::array::from_fn(|i| bytes[at + i]));
@@ -79,7 +79,7 @@ impl SegmentFooter {
             return Err(damaged("the footer's CRC32C does not match"));
         }
         let description = bytes.first_chunk().ok_or(damaged("the footer is cut off"))?;
-        let (table_offset, index_offset) = (u64_at(96), u64_at(104));
+        let (table_offset, index_offset) = (u64_at(88), u64_at(96));
         let end = offset.checked_add(Self::LEN as u64);
         let in_order =
             SegmentHeader::LEN as u64 <= table_offset && table_offset <= index_offset && index_offset <= offset;
@@ -88,15 +88,15 @@ impl SegmentFooter {
         };
         let summary = SegmentSummary {
             header: SegmentHeader::from_description(description, offset)?,
-            checksum_after: Checksum(u64_at(40)),
-            first_commit_time_ms: u64_at(48) as i64,
-            last_commit_time_ms: u64_at(56) as i64,
-            page_count: u32_at(64),
-            transactions: u64_at(72),
-            pages: u64_at(80),
-            frames: u64_at(88),
+            checksum_after: Checksum(u64_at(32)),
+            first_commit_time_ms: u64_at(40) as i64,
+            last_commit_time_ms: u64_at(48) as i64,
+            page_count: u32_at(56),
+            transactions: u64_at(64),
+            pages: u64_at(72),
+            frames: u64_at(80),
             bytes,
         };
-        Ok(Self { summary, crc_before: u32_at(68), table_offset, index_offset })
+        Ok(Self { summary, crc_before: u32_at(60), table_offset, index_offset })
     }
 }

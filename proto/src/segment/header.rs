@@ -2,7 +2,7 @@
 
 use super::error::SegmentError;
 use crate::checksum::{Checksum, is_intact};
-use crate::position::{Lineage, PageSize, Position, Txid};
+use crate::position::{PageSize, Txid};
 
 const MAGIC: [u8; 8] = *b"SEAWSEG\0";
 pub(super) const VERSION: u16 = 1;
@@ -37,8 +37,6 @@ impl SegmentKind {
 pub struct SegmentHeader {
     /// The database's page size throughout the segment.
     pub page_size: PageSize,
-    /// Its lineage; at least 1.
-    pub lineage: Lineage,
     /// The first transaction inside; at least 1.
     pub first: Txid,
     /// The last transaction inside; not below `first`.
@@ -52,9 +50,6 @@ pub struct SegmentHeader {
 /// Why a header is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidHeader {
-    /// Lineages count from 1.
-    #[error("lineage 0 does not exist: lineages count from 1")]
-    LineageZero,
     /// Txids count from 1, and ascend.
     #[error("transactions {first} to {last} are not a range: txids count upwards from 1")]
     Transactions {
@@ -74,7 +69,7 @@ pub enum InvalidHeader {
 }
 
 /// The length of the description that header and footer share, in bytes.
-pub(super) const DESCRIPTION_LEN: usize = 40;
+pub(super) const DESCRIPTION_LEN: usize = 32;
 
 impl SegmentHeader {
     /// Its length in bytes.
@@ -85,20 +80,12 @@ impl SegmentHeader {
         self.kind == SegmentKind::Squashed && self.first == Txid::NONE.next()
     }
 
-    /// The state before the segment.
-    pub fn position_before(&self) -> Position {
-        Position { lineage: self.lineage, txid: Txid(self.first.0.saturating_sub(1)), checksum: self.checksum_before }
-    }
-
     /// Checks the rules that the types of the fields do not enforce.
     ///
     /// # Errors
     /// [`InvalidHeader`] names the field and the rule.
     pub fn validate(&self) -> Result<(), InvalidHeader> {
         let Self { first, last, .. } = *self;
-        if self.lineage.0 == 0 {
-            return Err(InvalidHeader::LineageZero);
-        }
         // The greatest number is not allowed, so that there is always a next txid.
         if first.0 == 0 || first > last || last.0 == u64::MAX {
             return Err(InvalidHeader::Transactions { first, last });
@@ -115,10 +102,9 @@ impl SegmentHeader {
         out[0..2].copy_from_slice(&VERSION.to_le_bytes());
         out[2] = self.kind.code();
         out[4..8].copy_from_slice(&self.page_size.bytes().to_le_bytes());
-        out[8..16].copy_from_slice(&self.lineage.0.to_le_bytes());
-        out[16..24].copy_from_slice(&self.first.0.to_le_bytes());
-        out[24..32].copy_from_slice(&self.last.0.to_le_bytes());
-        out[32..40].copy_from_slice(&self.checksum_before.0.to_le_bytes());
+        out[8..16].copy_from_slice(&self.first.0.to_le_bytes());
+        out[16..24].copy_from_slice(&self.last.0.to_le_bytes());
+        out[24..32].copy_from_slice(&self.checksum_before.0.to_le_bytes());
         out
     }
 
@@ -130,10 +116,9 @@ impl SegmentHeader {
         let header = Self {
             kind: SegmentKind::from_code(bytes[2]).ok_or(inconsistent("the kind is unknown"))?,
             page_size: PageSize::new(page_size).map_err(|_| inconsistent("the page size is not one of SQLite's"))?,
-            lineage: Lineage(u64_at(8)),
-            first: Txid(u64_at(16)),
-            last: Txid(u64_at(24)),
-            checksum_before: Checksum(u64_at(32)),
+            first: Txid(u64_at(8)),
+            last: Txid(u64_at(16)),
+            checksum_before: Checksum(u64_at(24)),
         };
         if bytes[3] != 0 {
             return Err(inconsistent("there are unknown flags"));

@@ -30,6 +30,6 @@ pub struct SegmentSummary {
 impl SegmentSummary {
     /// The state after the segment's last transaction.
     pub fn position_after(&self) -> Position {
-        Position { lineage: self.header.lineage, txid: self.header.last, checksum: self.checksum_after }
+        Position { txid: self.header.last, checksum: self.checksum_after }
     }
 }

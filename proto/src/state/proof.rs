@@ -2,21 +2,12 @@
 
 use super::page_vector::{MisfitError, PageRecord, PageVector};
 use crate::checksum::Checksum;
-use crate::object_name::ObjectName;
-use crate::position::{Lineage, PageNumber, PageSize, Position, Txid};
+use crate::position::{PageNumber, PageSize, Position, Txid};
 use crate::segment::{SegmentHeader, Transaction};
 
 /// Why a segment does not continue a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProofError {
-    /// It belongs to another lineage.
-    #[error("it belongs to lineage {found}, not {expected}")]
-    Lineage {
-        /// The state's lineage.
-        expected: Lineage,
-        /// The segment's lineage.
-        found: Lineage,
-    },
     /// Transactions are missing in between.
     #[error("transactions {first} to {last} do not continue txid {at}")]
     Gap {
@@ -84,9 +75,9 @@ pub struct StateProof<R = Checksum> {
 
 impl<R: PageRecord> StateProof<R> {
     /// The empty database.
-    pub const fn empty(lineage: Lineage) -> Self {
+    pub const fn empty() -> Self {
         Self {
-            position: Position { lineage, txid: Txid::NONE, checksum: Checksum::EMPTY },
+            position: Position { txid: Txid::NONE, checksum: Checksum::EMPTY },
             commit_time_ms: 0,
             pages: None,
             exact_from: Txid::NONE,
@@ -97,7 +88,7 @@ impl<R: PageRecord> StateProof<R> {
     /// The state at `position`, committed at `commit_time_ms` (milliseconds since 1970), with these `pages`.
     /// [`StateProof::is_consistent`] tells whether they match.
     pub fn at(position: Position, commit_time_ms: i64, pages: PageVector<R>) -> Self {
-        Self { position, commit_time_ms, pages: Some(pages), ..Self::empty(position.lineage) }
+        Self { position, commit_time_ms, pages: Some(pages), ..Self::empty() }
     }
 
     /// The same, but some pages may already be newer, by transactions up to `txid`. Checksums are compared only from
@@ -142,11 +133,8 @@ impl<R: PageRecord> StateProof<R> {
     /// # Errors
     /// It does not continue the state, which is unchanged.
     pub fn begin(&mut self, header: &SegmentHeader) -> Result<(), ProofError> {
-        let Position { lineage, txid: at, checksum: reached } = self.position;
+        let Position { txid: at, checksum: reached } = self.position;
         let SegmentHeader { first, last, checksum_before: before, page_size, .. } = *header;
-        if header.lineage != lineage {
-            return Err(ProofError::Lineage { expected: lineage, found: header.lineage });
-        }
         if first > at.next() {
             return Err(ProofError::Gap { first, last, at });
         }
@@ -158,27 +146,6 @@ impl<R: PageRecord> StateProof<R> {
         }
         self.incoming = Some(page_size);
         Ok(())
-    }
-
-    /// Like [`StateProof::begin`], for the object with this `name`, which may begin another lineage: from the empty
-    /// database, or from the state that the name says.
-    ///
-    /// # Errors
-    /// It does not continue the state, which is unchanged.
-    pub fn begin_object(&mut self, name: &ObjectName, header: &SegmentHeader) -> Result<(), ProofError> {
-        let before = self.position;
-        let is_base = match name.base {
-            Some(base) => (before.lineage, before.txid) == base,
-            None => (before.txid, before.checksum) == (Txid::NONE, Checksum::EMPTY),
-        };
-        if is_base {
-            self.position = Position { lineage: name.lineage, txid: Txid::NONE, checksum: before.checksum };
-        }
-        let begun = self.begin(header);
-        if begun.is_err() {
-            self.position = before;
-        }
-        begun
     }
 
     /// Adds a page of the next transaction, which the state must not include yet.
@@ -204,7 +171,7 @@ impl<R: PageRecord> StateProof<R> {
         if txid >= self.exact_from && found != stated {
             return Err(ProofError::Checksum { txid, found, stated });
         }
-        self.position = Position { txid, checksum: stated, ..self.position };
+        self.position = Position { txid, checksum: stated };
         self.commit_time_ms = commit_time_ms;
         Ok(())
     }
@@ -266,14 +233,13 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::object_name::Level;
     use crate::segment::SegmentKind;
 
     fn header(state: &StateProof, page_size: u32, last: u64) -> SegmentHeader {
-        let Position { lineage, txid, checksum } = state.position();
+        let Position { txid, checksum } = state.position();
         let page_size = PageSize::new(page_size).unwrap();
         let (first, last) = (txid.next(), Txid(last));
-        SegmentHeader { page_size, lineage, first, last, checksum_before: checksum, kind: SegmentKind::Log }
+        SegmentHeader { page_size, first, last, checksum_before: checksum, kind: SegmentKind::Log }
     }
 
     fn transaction(txid: u64, page_count: u32, pages: &BTreeMap<PageNumber, Checksum>, checksum: u64) -> Transaction {
@@ -290,7 +256,7 @@ mod tests {
                  0..12_u32, any::<bool>(), any::<bool>()),
                 1..12),
         ) {
-            let mut state = StateProof::empty(Lineage(1));
+            let mut state = StateProof::empty();
             let (mut model, mut size) = (BTreeMap::new(), 512);
             for (mut pages, page_count, lies, other_size) in transactions {
                 let txid = state.position().txid.0 + 1;
@@ -323,43 +289,14 @@ mod tests {
     }
 
     #[test]
-    fn an_object_may_begin_a_lineage_only_from_its_base() {
-        let pages = BTreeMap::from([(PageNumber(1), Checksum(9))]);
-        let mut state = StateProof::empty(Lineage(1));
-        let first = SegmentHeader { lineage: Lineage(2), ..header(&state, 512, 1) };
-        let (lineage, first_txid, last) = (Lineage(2), Txid(1), Txid(1));
-        let name =
-            ObjectName { lineage, level: Level::Log, first: first_txid, last, checksum_after: Checksum(9), base: None };
-        assert_eq!(state.begin_object(&name, &first), Ok(()), "the empty database begins every lineage");
-        pages.iter().for_each(|(page, hash)| state.page(*page, *hash).unwrap());
-        state.commit(&transaction(1, 1, &pages, 9)).unwrap();
-
-        let header = SegmentHeader { lineage: Lineage(3), checksum_before: Checksum(9), ..first };
-        let name = ObjectName { lineage: Lineage(3), ..name };
-        for base in [None, Some((Lineage(2), Txid(2))), Some((Lineage(1), Txid(1)))] {
-            let other = ObjectName { base, ..name };
-            assert!(matches!(state.begin_object(&other, &header), Err(ProofError::Lineage { .. })), "{base:?}");
-            assert_eq!(state.position().lineage, Lineage(2));
-        }
-        let name = ObjectName { base: Some((Lineage(2), Txid(1))), ..name };
-        let lies = SegmentHeader { checksum_before: Checksum(8), ..header };
-        assert!(matches!(state.begin_object(&name, &lies), Err(ProofError::OtherState { .. })));
-        assert_eq!(state.begin_object(&name, &header), Ok(()));
-        assert_eq!(state.commit(&transaction(1, 1, &BTreeMap::new(), 9)), Ok(()));
-        assert_eq!(state.position(), Position { lineage: Lineage(3), txid: Txid(1), checksum: Checksum(9) });
-    }
-
-    #[test]
     fn refuses_segments_that_do_not_continue_it() {
         let page_size = PageSize::new(512).unwrap();
-        let position = Position { lineage: Lineage(2), txid: Txid(5), checksum: Checksum(9) };
+        let position = Position { txid: Txid(5), checksum: Checksum(9) };
         let mut state = StateProof::at(position, 7, PageVector::from_records(page_size, vec![Checksum(9)]));
         let good = header(&state, 512, 8);
         assert_eq!(state.begin(&good), Ok(()));
         let copy = state.clone();
         let refused = |header| copy.clone().begin(&header).unwrap_err();
-        let other = SegmentHeader { lineage: Lineage(1), ..good };
-        assert!(matches!(refused(other), ProofError::Lineage { .. }));
         assert!(matches!(refused(SegmentHeader { first: Txid(7), ..good }), ProofError::Gap { .. }));
         assert!(matches!(
             refused(SegmentHeader { checksum_before: Checksum(1), ..good }),

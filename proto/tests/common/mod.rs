@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use proptest::prelude::*;
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Lineage, PageNumber, PageSize, Txid};
+use seawall_proto::position::{PageNumber, PageSize, Txid};
 use seawall_proto::segment::{
     SegmentDecoder, SegmentEncoder, SegmentError, SegmentEvent, SegmentHeader, SegmentKind, SegmentSummary,
 };
@@ -62,7 +62,6 @@ pub fn history(len: std::ops::Range<usize>) -> impl Strategy<Value = Vec<Commit>
 pub fn header(kind: SegmentKind, first: u64, transactions: usize, before: u64) -> SegmentHeader {
     SegmentHeader {
         page_size: PageSize::new(PAGE_SIZE).unwrap(),
-        lineage: Lineage(3),
         first: Txid(first),
         last: Txid(first.wrapping_add(transactions as u64).wrapping_sub(1)),
         checksum_before: Checksum(before),

@@ -11,7 +11,7 @@ use seawall_agent::ClusterClock;
 use seawall_agent::capture::{Base, Capture, CaptureError, Look, Progress, Resync, Sink};
 use seawall_host::time::{UnixMillis, sleep, timeout};
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Lineage, PageNumber, PageSize, Position, Txid};
+use seawall_proto::position::{PageNumber, PageSize, Position, Txid};
 use seawall_proto::segment::EncodeError;
 use seawall_proto::state::PageVector;
 use seawall_proto::v1::WalPosition;
@@ -49,7 +49,7 @@ impl Sink for Held {
         self.pages.append(&mut self.open);
         self.pages.retain(|page, _| *page <= page_count);
         let txid = Txid(self.positions.len() as u64 + 1);
-        self.positions.push(Position { lineage: Lineage(1), txid, checksum });
+        self.positions.push(Position { txid, checksum });
         Ok(())
     }
 

@@ -3,33 +3,28 @@
 use std::io;
 use std::path::Path;
 
-use prost::Message;
+use seawall_history::{GenerationId, Inode, Note, State};
 use seawall_host::local;
 use seawall_proto::FILE_NOTE;
-use seawall_proto::v1::{FileNote, State};
-
-/// How long before a snapshot the last commit was, in milliseconds. Clocks jump, so a moment would not be enough.
-const SNAPSHOT_AGE_MS: i64 = 86_400_000;
+use seawall_proto::position::Txid;
 
 /// What a copy of a database's file stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Copying {
     /// It was made with `cp`, and has no note.
     Plain,
-    /// Its note only says which lineage it comes from.
-    Unnumbered,
-    /// It was made with `cp -a`.
+    /// It was made with `cp -a`, after the agent had stopped cleanly.
+    AfterStop,
+    /// It was made with `cp -a`, while the file was shipped.
     Duplicate,
     /// It is on a disk that was made from a snapshot of this moment.
     Snapshot,
-    /// It is on a disk that was made from last night's snapshot.
+    /// It is on a disk that was made from a snapshot of the first state.
     OldSnapshot,
     /// It is such a disk, and a cluster has followed it at its new place, without a commit.
     IdleClone,
     /// It was restored from the first state, when that was the newest.
     Restored,
-    /// It is the original, still on its host, and the application goes on with a copy.
-    LeftBehind,
 }
 
 impl Copying {
@@ -39,23 +34,21 @@ impl Copying {
     /// The file system's.
     pub fn note(self, original: &Path, copy: &Path) -> io::Result<()> {
         let Some(value) = local::attribute(original, FILE_NOTE) else { return Ok(()) };
-        let note = FileNote::from_attribute(Some(value));
+        let note = Note::from_attribute(Some(value));
         let stat = local::stat(copy)?.ok_or(io::ErrorKind::NotFound)?;
-        let (inode, created_ns) = (stat.identity.inode, stat.created_ns);
-        let snapshot = FileNote { inode, created_ns, shipped_time_ms: note.shipped_time_ms - SNAPSHOT_AGE_MS, ..note };
+        let inode = Some(Inode { number: stat.identity.inode, created_ns: stat.created_ns });
+        let first = note.state.as_ref().map(|state| State { ancestry: state.ancestry.cut(Txid(1)), checksum: None });
         let note = match self {
             Self::Plain => return Ok(()),
-            Self::Unnumbered => FileNote { state: note.state, ..FileNote::default() },
+            Self::AfterStop => Note { inode: None, ..note },
             Self::Duplicate => note,
-            Self::Snapshot => snapshot,
-            Self::OldSnapshot => FileNote { shipped_txid: 0, ..snapshot },
-            Self::IdleClone => FileNote { copy: !note.copy, place: 0, shipped_txid: 0, ..snapshot },
-            Self::Restored => {
-                let state = note.state.map(|state| State { lineage: state.lineage, txid: 1, ..State::default() });
-                FileNote { state, stopped_at: 1, key: note.key, ..FileNote::default() }
+            Self::Snapshot => Note { inode, ..note },
+            Self::OldSnapshot => {
+                Note { inode, claimed_in: first.as_ref().map(State::generation), state: first, ..note }
             }
-            Self::LeftBehind => FileNote { place: 0, ..note },
+            Self::IdleClone => Note { inode, claimed_in: Some(GenerationId(u64::MAX)), state: first, ..note },
+            Self::Restored => Note { state: first, is_restored: true, key: note.key, ..Note::default() },
         };
-        local::set_attribute(copy, FILE_NOTE, &note.encode_to_vec())
+        local::set_attribute(copy, FILE_NOTE, &note.to_attribute())
     }
 }

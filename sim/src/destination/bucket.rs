@@ -318,15 +318,11 @@ impl Bucket {
     /// Lists objects according to `plan`, which may ask for an old listing.
     pub(super) fn list(&self, prefix: &str, plan: &Plan, arrival: Arrival) -> Vec<ListedObject> {
         let state = self.state();
-        let is_hidden = |name: &str| {
-            state.faults.hidden.iter().any(|(from, prefix)| *from == arrival.by && name.starts_with(prefix))
-        };
-        let shown = |objects: Vec<ListedObject>| objects.into_iter().filter(|it| !is_hidden(&it.name)).collect();
-        let present: Vec<ListedObject> = shown(state.store.list(prefix));
+        let present = state.store.list(prefix);
         if plan.staleness.is_zero() {
             return present;
         }
-        let past = shown(state.store.list_as_of(prefix, arrival.at.saturating_sub(plan.staleness)));
+        let past = state.store.list_as_of(prefix, arrival.at.saturating_sub(plan.staleness));
         if past != present {
             world::current().reached(STALE_LISTING);
         }

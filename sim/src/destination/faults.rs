@@ -3,8 +3,6 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::world::Machine;
-
 /// How long a caller waits for an answer by default.
 const TIME_OUT: Duration = Duration::from_secs(5);
 
@@ -46,8 +44,6 @@ pub struct BucketFaults {
     /// How old a stale listing may be. It lacks what was created since then, and still contains what was deleted. Reads
     /// of an object by name are never stale.
     pub staleness: Duration,
-    /// These machines do not see objects with these prefixes in listings, as if they had not arrived yet.
-    pub hidden: Vec<(Machine, String)>,
     /// Share of objects that are acknowledged and then lost: half of them at once, the others within
     /// [`BucketFaults::forgets_within`]. Never set for all destinations of a run at once.
     pub lying: f64,
@@ -80,7 +76,6 @@ impl Default for BucketFaults {
             capacity: None,
             stale_listings: 0.0,
             staleness: Duration::from_secs(10),
-            hidden: Vec::new(),
             lying: 0.0,
             forgets_within: Duration::from_secs(20),
             gone: false,

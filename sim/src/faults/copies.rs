@@ -54,38 +54,29 @@ async fn elsewhere(stage: &Stage, host: &Host) -> Result<(), SourceError> {
     }
     let ways = [Copying::Plain, Copying::Duplicate, Copying::Snapshot, Copying::Snapshot];
     let (mut alone, copying) = draw(|random| (random.chance(0.5), ways[random.index(ways.len())]));
-    // A snapshot is as good as its disk until the original goes on, and again if a fault takes the original back.
-    let at_work = if copying == Copying::Snapshot { Some(host.at_work.lock().await) } else { None };
+    // A copy is as good as its original until that goes on, and again if a fault takes the original back.
+    let _at_work = host.at_work.lock().await;
     stage.foreign_host.kill_agent();
     let path = host.application.copy_elsewhere(source)?;
     // Not every file system has attributes.
     let _ = copying.note(source.path(), &path);
-    if at_work.is_some() {
-        let unsynced = Unsynced::from_now(source.path());
-        if !has_gone_on(host, source).await {
-            return Ok(());
-        }
-        // A power cut at this moment may leave the same content, with a later note.
-        if unsynced.is_some_and(Unsynced::is_still) {
-            let _ = copying.note(source.path(), &path);
-            alone = true;
-        }
+    let unsynced = Unsynced::from_now(source.path());
+    if !has_gone_on(host, source).await {
+        return Ok(());
+    }
+    // A power cut at this moment may leave the same content, with a later note.
+    if copying == Copying::Snapshot && unsynced.is_some_and(Unsynced::is_still) {
+        let _ = copying.note(source.path(), &path);
+        alone = true;
     }
     strike(stage, "old-copy-elsewhere", || format!("`{name}`, alone: {alone}, {copying:?}"));
     if alone {
         host.kill_agent();
-        host.kill_rival();
+        host.kill_second_agent();
     }
-    stage.ship_elsewhere(DatabaseConfig {
-        path,
-        name,
-        take_over: draw(|random| random.chance(0.7)),
-        new_lineage: false,
-    });
+    stage.ship_elsewhere(DatabaseConfig { path, name, take_over: draw(|random| random.chance(0.7)) });
     wait(500..8_000).await;
-    if at_work.is_some() {
-        stage.foreign_host.kill_agent();
-    }
+    stage.foreign_host.kill_agent();
     if alone {
         host.start_agent(false);
     }

@@ -40,18 +40,18 @@ pub(super) async fn agents(stage: Arc<Stage>) {
             host.start_agent(draw(|random| random.chance(0.3)));
         } else {
             strike(&stage, "second-agent", || host.agent_machine().to_string());
-            host.start_rival();
+            host.start_second_agent();
             wait(200..8_000).await;
             // Either the first agent stays, and its state no longer counts, or the second one is killed.
             if draw(|random| random.chance(0.5)) {
-                host.kill_rival();
+                host.kill_second_agent();
                 host.start_agent(true);
             } else {
                 host.kill_agent();
                 wait(0..2_000).await;
                 host.start_agent(true);
                 wait(0..4_000).await;
-                host.kill_rival();
+                host.kill_second_agent();
             }
         }
     }
@@ -77,12 +77,12 @@ async fn race_of_claims(stage: &Stage, host: &Host) {
     let rounds = draw(|random| random.range(3..10));
     strike(stage, "claims-race", || format!("{rounds} rounds at {}", host.agent_machine()));
     for _ in 0..rounds {
-        host.start_rival();
+        host.start_second_agent();
         wait(0..150).await;
         host.start_agent(true);
         wait(0..150).await;
     }
-    host.kill_rival();
+    host.kill_second_agent();
     host.start_agent(true);
 }
 
@@ -160,7 +160,7 @@ pub(super) async fn machines(stage: Arc<Stage>) {
                 let agent_too = draw(|random| random.chance(0.5));
                 if agent_too {
                     host.kill_agent();
-                    host.kill_rival();
+                    host.kill_second_agent();
                 }
                 wait(0..1_000).await;
                 let source = host.application.sources()[0].clone();
@@ -212,7 +212,7 @@ pub(super) async fn crowds_return(stage: Arc<Stage>) {
 /// Runs every application with one agent, which may take over.
 pub(super) async fn heal(stage: &Stage) {
     for host in stage.all_hosts() {
-        host.kill_rival();
+        host.kill_second_agent();
         host.start_application();
         host.application.resume();
         world::current().set_clock_rate(host.agent_machine(), 0);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Position, Txid};
 
 use crate::application::history::SourceHistory;
 
@@ -52,16 +52,15 @@ pub fn check_receipt(acknowledged: &Acknowledgement, source: &SourceHistory) -> 
 pub fn check<'a>(
     acknowledged: impl IntoIterator<Item = &'a Acknowledgement>,
     newest: &Position,
-    checksums: &BTreeMap<(Lineage, Txid), Checksum>,
+    checksums: &BTreeMap<Txid, Checksum>,
 ) -> Result<(), String> {
     for Acknowledgement { database, state, position, time, .. } in acknowledged {
-        let place = (position.lineage, position.txid);
         let said = format!("{position} of `{database}` (state {state}) was acknowledged at {time:?}");
-        if (newest.lineage, newest.txid) < place {
+        if newest.txid < position.txid {
             return Err(format!("{said}, but nothing newer than {newest} can be restored"));
         }
-        let here = (newest.lineage, newest.txid) == place;
-        let known = checksums.get(&place).copied().or(here.then_some(newest.checksum));
+        let here = newest.txid == position.txid;
+        let known = checksums.get(&position.txid).copied().or(here.then_some(newest.checksum));
         if let Some(checksum) = known.filter(|checksum| *checksum != position.checksum) {
             return Err(format!("{said}, but that transaction now has the checksum {checksum}"));
         }
@@ -82,31 +81,31 @@ mod tests {
     #[test]
     fn a_receipt_names_a_state_at_or_after_the_one_asked_for() {
         let source = history(&[1, 2, 3, 2]);
-        assert_eq!(check_receipt(&acknowledged(1, position(1, 5, 2)), &source), Ok(()));
-        assert_eq!(check_receipt(&acknowledged(3, position(1, 5, 2)), &source), Ok(()));
-        assert!(check_receipt(&acknowledged(3, position(1, 5, 3)), &source).is_err());
-        assert!(check_receipt(&acknowledged(0, position(1, 5, 9)), &source).is_err());
+        assert_eq!(check_receipt(&acknowledged(1, position(5, 2)), &source), Ok(()));
+        assert_eq!(check_receipt(&acknowledged(3, position(5, 2)), &source), Ok(()));
+        assert!(check_receipt(&acknowledged(3, position(5, 3)), &source).is_err());
+        assert!(check_receipt(&acknowledged(0, position(5, 9)), &source).is_err());
     }
 
     #[test]
     fn what_was_acknowledged_is_there() {
-        let all = [acknowledged(0, position(1, 1, 1)), acknowledged(2, position(1, 3, 3))];
-        let checksums = BTreeMap::from([((Lineage(1), Txid(1)), content(1).checksum)]);
-        assert_eq!(check(&all, &position(1, 3, 3), &checksums), Ok(()));
-        assert_eq!(check(&all, &position(2, 1, 4), &checksums), Ok(()));
+        let all = [acknowledged(0, position(1, 1)), acknowledged(2, position(3, 3))];
+        let checksums = BTreeMap::from([(Txid(1), content(1).checksum)]);
+        assert_eq!(check(&all, &position(3, 3), &checksums), Ok(()));
+        assert_eq!(check(&all, &position(9, 4), &checksums), Ok(()));
     }
 
     #[test]
     fn an_older_newest_state_is_a_loss() {
-        let all = [acknowledged(2, position(1, 3, 3))];
-        assert!(check(&all, &position(1, 2, 2), &BTreeMap::new()).unwrap_err().contains("nothing newer"));
+        let all = [acknowledged(2, position(3, 3))];
+        assert!(check(&all, &position(2, 2), &BTreeMap::new()).unwrap_err().contains("nothing newer"));
     }
 
     #[test]
     fn another_checksum_under_the_txid_is_a_loss() {
-        let all = [acknowledged(2, position(1, 3, 3))];
-        assert!(check(&all, &position(1, 3, 2), &BTreeMap::new()).unwrap_err().contains("now has the checksum"));
-        let checksums = BTreeMap::from([((Lineage(1), Txid(3)), content(2).checksum)]);
-        assert!(check(&all, &position(1, 9, 9), &checksums).unwrap_err().contains("now has the checksum"));
+        let all = [acknowledged(2, position(3, 3))];
+        assert!(check(&all, &position(3, 2), &BTreeMap::new()).unwrap_err().contains("now has the checksum"));
+        let checksums = BTreeMap::from([(Txid(3), content(2).checksum)]);
+        assert!(check(&all, &position(9, 9), &checksums).unwrap_err().contains("now has the checksum"));
     }
 }

@@ -1,16 +1,14 @@
-//! A database's history has no gap or fork, and contains no append of a fenced epoch.
+//! A database's history has no gap, never branches, and contains no append of a fenced epoch.
 //!
 //! Source: Seawall's design, "checked appends": when an append is applied, its epoch is current, its first txid follows
 //! the head, and its checksum before is the head's; and promise 3, "one writer".
 
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Epoch, Lineage, Txid};
+use seawall_proto::position::{Epoch, Txid};
 
 /// A record of the position log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// The lineage.
-    pub lineage: Lineage,
     /// The epoch under which it was accepted.
     pub epoch: Epoch,
     /// Its first transaction.
@@ -26,8 +24,6 @@ pub struct Link {
 /// The end of a chain of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct End {
-    /// The lineage.
-    pub lineage: Lineage,
     /// The newest epoch in the chain.
     pub epoch: Epoch,
     /// The last transaction.
@@ -41,7 +37,7 @@ pub struct End {
 /// # Errors
 /// Describes why it does not fit.
 pub fn check(end: Option<&End>, link: &Link) -> Result<End, String> {
-    let Link { lineage, epoch, first, last, before, after } = *link;
+    let Link { epoch, first, last, before, after } = *link;
     if first > last || first == Txid::NONE {
         return Err(format!("a record contains the transactions {first} to {last}"));
     }
@@ -59,7 +55,7 @@ pub fn check(end: Option<&End>, link: &Link) -> Result<End, String> {
             return Err(format!("transaction {first} has epoch {epoch}, but follows one of epoch {}", end.epoch));
         }
     }
-    Ok(End { lineage, epoch, txid: last, checksum: after })
+    Ok(End { epoch, txid: last, checksum: after })
 }
 
 #[cfg(test)]
@@ -68,7 +64,6 @@ mod tests {
 
     fn link(epoch: u64, first: u64, last: u64, before: u64, after: u64) -> Link {
         Link {
-            lineage: Lineage(1),
             epoch: Epoch(epoch),
             first: Txid(first),
             last: Txid(last),
@@ -85,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_gaps_forks_and_old_epochs() {
+    fn refuses_gaps_branches_and_old_epochs() {
         let end = check(None, &link(2, 1, 3, 0, 7)).unwrap();
         for (bad, why) in [
             (link(2, 5, 6, 7, 8), "follows"),

@@ -1,15 +1,16 @@
-//! Commit times belong to the cluster: they are the same on all nodes, never decrease, and are as accurate as the
+//! Commit times belong to the cluster: they are the same on all nodes, never decrease within a generation, and are as accurate as the
 //! nodes' clocks.
 //!
-//! Source: `restore --timestamp` promises the last commit at or before a time, and ADR 10. The clock of the
+//! Source: `restore --timestamp` promises the last commit at or before a time, and ADRs 10 and 34. The clock of the
 //! application's machine has no influence, and no minority of the nodes' clocks can move commit times ahead.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use seawall_history::GenerationId;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::Txid;
 
 /// How inaccurate a correct product may be, in milliseconds, in addition to errors of the clocks. An agent must assume
 /// that the answer to its claim is as old as possible, which may be ten seconds. Segments are observed some time after
@@ -23,7 +24,7 @@ const DRIFT_MS_PER_SECOND: i64 = 300;
 /// Commit times of whole segments in milliseconds, by the last transaction of each segment.
 #[derive(Clone, Debug, Default)]
 pub struct CommitTimes {
-    databases: BTreeMap<DatabaseName, BTreeMap<(Lineage, Txid), i64>>,
+    databases: BTreeMap<DatabaseName, BTreeMap<Txid, (GenerationId, i64)>>,
 }
 
 /// The true facts about a segment and the clocks.
@@ -38,67 +39,58 @@ pub struct Truth {
 }
 
 impl CommitTimes {
-    /// Records that according to a position log, the segment of `database` that ends with `txid` was committed at
-    /// `time`. Returns whether this is new.
+    /// Records that according to a position log, the segment of `database` that ends with `txid` was committed in
+    /// `generation`, at `time`. Returns whether this is new.
     ///
     /// # Errors
     /// If another time was recorded before, or times decrease.
-    pub fn observe(&mut self, database: &DatabaseName, at: (Lineage, Txid), time: i64) -> Result<bool, String> {
+    pub fn observe(
+        &mut self,
+        database: &DatabaseName,
+        (generation, txid): (GenerationId, Txid),
+        time: i64,
+    ) -> Result<bool, String> {
         if !self.databases.contains_key(database) {
             self.databases.insert(database.clone(), BTreeMap::new());
         }
         let Some(times) = self.databases.get_mut(database) else { return Ok(false) };
-        let (lineage, txid) = at;
-        if let Some(known) = times.get(&at) {
-            let differs = format!("`{database}` @{lineage}/{txid} was committed at {known}, and at {time}");
+        if let Some((_, known)) = times.get(&txid) {
+            let differs = format!("txid {txid} of `{database}` was committed at {known}, and at {time}");
             return if *known == time { Ok(false) } else { Err(differs) };
         }
-        let before = times.range((lineage, Txid::NONE)..at).next_back();
-        let after = times.range(at..=(lineage, Txid(u64::MAX))).next();
-        for (other, falls) in
-            [(before, before.is_some_and(|it| *it.1 > time)), (after, after.is_some_and(|it| *it.1 < time))]
-        {
-            if let Some(((_, other), known)) = other.filter(|_| falls) {
-                return Err(format!(
-                    "`{database}` @{lineage}/{txid} was committed at {time}, but @{lineage}/{other} at {known}"
-                ));
-            }
+        let before = times.range(..txid).next_back().filter(|(_, (_, known))| *known > time);
+        let after = times.range(txid..).next().filter(|(_, (_, known))| *known < time);
+        if let Some((other, (_, known))) = before.into_iter().chain(after).find(|(_, (of, _))| *of == generation) {
+            return Err(format!("txid {txid} of `{database}` was committed at {time}, but txid {other} at {known}"));
         }
-        times.insert(at, time);
+        times.insert(txid, (generation, time));
         Ok(true)
     }
 
-    /// The commit times of a lineage, in order.
-    pub fn of(&self, database: &DatabaseName) -> Vec<((Lineage, Txid), i64)> {
-        self.databases.get(database).into_iter().flatten().map(|(at, time)| (*at, *time)).collect()
+    /// The commit times of a database, by ascending txid.
+    pub fn of(&self, database: &DatabaseName) -> Vec<(Txid, i64)> {
+        self.databases.get(database).into_iter().flatten().map(|(txid, (_, time))| (*txid, *time)).collect()
     }
 
-    /// Checks a restore of a lineage as of `time`, which returned `txid`. It must be the last transaction that was
-    /// committed at or before `time`, unless the origin of the restore `may_lack` some.
+    /// Checks a restore as of `time`, which returned `txid`. It must be the last transaction that was committed at or
+    /// before `time`, unless the origin of the restore `may_lack` some. If a generation has begun with an earlier time
+    /// than the one before ended with, several transactions may be that, and any is accepted.
     ///
     /// # Errors
     /// If an earlier or a later transaction was the right one.
-    pub fn judge(
-        &self,
-        database: &DatabaseName,
-        lineage: Lineage,
-        time: i64,
-        txid: Txid,
-        may_lack: bool,
-    ) -> Result<(), String> {
-        let within = |((of, _), _): &(&(Lineage, Txid), &i64)| *of == lineage;
-        let times = || self.databases.get(database).into_iter().flatten().filter(within);
-        let last = times().rfind(|(_, committed)| **committed <= time);
-        // A segment can contain several transactions, and the first of them may be older than the last.
-        let next = times().find(|(_, committed)| **committed > time);
-        if let Some(((_, next), committed)) = next.filter(|((_, next), _)| txid >= *next) {
-            return Err(format!("{txid} was restored for {time}, but {next} was committed at {committed}"));
+    pub fn judge(&self, database: &DatabaseName, time: i64, txid: Txid, may_lack: bool) -> Result<(), String> {
+        let times = self.of(database);
+        if !times.is_sorted_by_key(|(_, committed)| *committed) {
+            return Ok(());
         }
-        match last {
-            Some(((_, last), committed)) if txid < *last && !may_lack => {
-                Err(format!("{txid} was restored for {time}, but {last} was committed at {committed}"))
+        let last = times.iter().rfind(|(_, committed)| *committed <= time);
+        // A segment can contain several transactions, and the first of them may be older than the last.
+        let next = times.iter().find(|(_, committed)| *committed > time);
+        match next.filter(|(next, _)| txid >= *next).or(last.filter(|(last, _)| txid < *last && !may_lack)) {
+            Some((other, committed)) => {
+                Err(format!("{txid} was restored for {time}, but {other} was committed at {committed}"))
             }
-            _ => Ok(()),
+            None => Ok(()),
         }
     }
 }
@@ -143,8 +135,8 @@ mod tests {
 
     const HOUR: i64 = 3_600_000;
 
-    fn at(lineage: u64, txid: u64) -> (Lineage, Txid) {
-        (Lineage(lineage), Txid(txid))
+    fn at(generation: u64, txid: u64) -> (GenerationId, Txid) {
+        (GenerationId(generation), Txid(txid))
     }
 
     fn truth(moved: &[RangeInclusive<i64>]) -> Truth {
@@ -163,9 +155,9 @@ mod tests {
         assert!(times.observe(&app, at(1, 12), 99).is_err());
         assert!(times.observe(&app, at(1, 2), 101).is_err());
         assert_eq!(times.observe(&app, at(1, 7), 100), Ok(true));
-        assert_eq!(times.observe(&app, at(2, 1), 3), Ok(true), "each lineage has its own times");
+        assert_eq!(times.observe(&app, at(2, 20), 3), Ok(true), "each generation has its own times");
         assert_eq!(times.observe(&other, at(1, 12), 3), Ok(true));
-        assert_eq!(times.of(&other), [(at(1, 12), 3)]);
+        assert_eq!(times.of(&other), [(Txid(12), 3)]);
     }
 
     #[test]
@@ -175,8 +167,7 @@ mod tests {
         for (txid, time) in [(3, 10), (5, 20), (6, 20), (9, 30)] {
             times.observe(&app, at(1, txid), time).unwrap();
         }
-        times.observe(&app, at(2, 1), 5).unwrap();
-        let judge = |time, txid, may_lack| times.judge(&app, Lineage(1), time, Txid(txid), may_lack);
+        let judge = |time, txid, may_lack| times.judge(&app, time, Txid(txid), may_lack);
         assert!(judge(20, 6, false).is_ok() && judge(29, 6, false).is_ok() && judge(99, 9, false).is_ok());
         assert!(judge(20, 5, false).is_err() && judge(20, 5, true).is_ok());
         assert!(judge(29, 9, true).is_err() && judge(9, 3, true).is_err());

@@ -1,4 +1,4 @@
-//! Promise 2, "never a wrong database", for all txids at once, and "no gap or fork in a database's history".
+//! Promise 2, "never a wrong database", for all txids at once, and "a database's history is one chain".
 //!
 //! Source: Seawall's design, promises 1 and 2: every captured commit, including resyncs, is a state in which the source
 //! really was, and the cluster has these states in the source's order.
@@ -7,7 +7,7 @@ use seawall_proto::position::{Position, Txid};
 
 use crate::application::history::SourceHistory;
 
-/// Checks the cluster's history of a database, which must be sorted by lineage and txid.
+/// Checks the cluster's history of a database, which must be sorted by txid.
 ///
 /// Consecutive txids may have the same state. Txid 0, the empty database, is no state of the source.
 ///
@@ -17,7 +17,7 @@ pub fn check(history: &[Position], source: &SourceHistory) -> Result<(), String>
     let mut before: Option<&Position> = None;
     for position in history {
         if let Some(before) = before
-            && (before.lineage, before.txid) >= (position.lineage, position.txid)
+            && before.txid >= position.txid
         {
             return Err(format!("{position} follows {before} in the cluster's history"));
         }
@@ -41,7 +41,6 @@ pub fn check(history: &[Position], source: &SourceHistory) -> Result<(), String>
 #[cfg(test)]
 mod tests {
     use seawall_proto::checksum::Checksum;
-    use seawall_proto::position::Lineage;
 
     use super::*;
     use crate::oracles::testing::{history, position};
@@ -49,28 +48,28 @@ mod tests {
     #[test]
     fn takes_a_history_that_leaves_states_out() {
         let source = history(&[1, 2, 3, 2, 4]);
-        let taken = [position(1, 1, 1), position(1, 2, 2), position(1, 3, 2), position(2, 1, 4)];
+        let taken = [position(1, 1), position(2, 2), position(3, 2), position(9, 4)];
         assert_eq!(check(&taken, &source), Ok(()));
-        let empty = Position { lineage: Lineage(1), txid: Txid::NONE, checksum: Checksum::EMPTY };
-        assert_eq!(check(&[empty, position(1, 1, 3)], &source), Ok(()));
+        let empty = Position { txid: Txid::NONE, checksum: Checksum::EMPTY };
+        assert_eq!(check(&[empty, position(1, 3)], &source), Ok(()));
     }
 
     #[test]
     fn refuses_a_state_that_never_was() {
-        let error = check(&[position(1, 1, 1), position(1, 2, 9)], &history(&[1, 2])).unwrap_err();
+        let error = check(&[position(1, 1), position(2, 9)], &history(&[1, 2])).unwrap_err();
         assert!(error.contains("none of the source's 2 states"), "{error}");
     }
 
     #[test]
     fn refuses_states_in_another_order() {
-        let error = check(&[position(1, 1, 3), position(1, 2, 1)], &history(&[1, 2, 3])).unwrap_err();
+        let error = check(&[position(1, 3), position(2, 1)], &history(&[1, 2, 3])).unwrap_err();
         assert!(error.contains("but follows"), "{error}");
     }
 
     #[test]
     fn refuses_a_history_that_is_not_in_order_itself() {
         let source = history(&[1, 1, 2]);
-        assert!(check(&[position(1, 2, 1), position(1, 2, 1)], &source).is_err());
-        assert!(check(&[position(2, 1, 1), position(1, 2, 2)], &source).is_err());
+        assert!(check(&[position(2, 1), position(2, 1)], &source).is_err());
+        assert!(check(&[position(3, 1), position(2, 2)], &source).is_err());
     }
 }

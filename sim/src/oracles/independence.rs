@@ -19,10 +19,10 @@ const ACKNOWLEDGING: Duration = Duration::from_secs(10);
 pub struct Upload {
     /// The index of the leading node, and its term.
     pub leader: (usize, u64),
-    /// The lineage and txid of the database's head.
-    pub head: (u64, u64),
-    /// The lineage and txid of the destination's watermark.
-    pub watermark: (u64, u64),
+    /// The txid of the database's head.
+    pub head: u64,
+    /// The txid of the destination's watermark.
+    pub watermark: u64,
 }
 
 /// The state that a destination has to reach.
@@ -30,7 +30,7 @@ pub struct Upload {
 struct Goal {
     leader: (usize, u64),
     since: Duration,
-    head: (u64, u64),
+    head: u64,
 }
 
 /// See the module documentation.
@@ -72,10 +72,10 @@ impl Independence {
         if now.saturating_sub(since) <= UPLOADING {
             return Ok(());
         }
-        let ((lineage, txid), (name, place)) = (head, key);
-        let reached = upload.watermark.1;
+        let (name, place) = key;
+        let reached = upload.watermark;
         Err(format!(
-            "`{name}` was at @{lineage}/{txid} at {since:?}, but `{place}`, which has no fault, is still at {reached}"
+            "`{name}` was at txid {head} at {since:?}, but `{place}`, which has no fault, is still at {reached}"
         ))
     }
 
@@ -101,7 +101,7 @@ mod tests {
     }
 
     fn upload(head: u64, watermark: u64) -> Option<Upload> {
-        Some(Upload { leader: (0, 1), head: (1, head), watermark: (1, watermark) })
+        Some(Upload { leader: (0, 1), head, watermark })
     }
 
     fn calm() -> Independence {

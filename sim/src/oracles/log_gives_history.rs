@@ -14,8 +14,8 @@ use seawall_replica::state::SegmentRecord;
 /// # Errors
 /// Describes the violation.
 pub fn check(record: &SegmentRecord, parts: Option<Vec<Bytes>>, folded: Option<Txid>) -> Result<(), String> {
-    let SegmentRecord { lineage, first, last, .. } = record;
-    let it = format!("@{lineage}/{first} to {last}, of the log's entries {:?}", record.entries);
+    let SegmentRecord { first, last, .. } = record;
+    let it = format!("txid {first} to {last}, of the log's entries {:?}", record.entries);
     let Some(parts) = parts else {
         return match folded.filter(|folded| folded < last) {
             Some(folded) => Err(format!("its image is at {folded}, but its log lacks {it}")),
@@ -27,13 +27,12 @@ pub fn check(record: &SegmentRecord, parts: Option<Vec<Bytes>>, folded: Option<T
     while decoder.next().map_err(|error| format!("its log returns for {it}: {error}"))?.is_some() {}
     let summary = decoder.finish().map_err(|error| format!("its log returns for {it}: {error}"))?;
     let header = &summary.header;
-    let found = (header.lineage, header.first, header.last, header.checksum_before, summary.checksum_after);
-    if found == (*lineage, *first, *last, record.checksum_before, record.checksum_after) {
+    let found = (header.first, header.last, header.checksum_before, summary.checksum_after);
+    if found == (*first, *last, record.checksum_before, record.checksum_after) {
         return Ok(());
     }
     Err(format!(
-        "its log returns for {it}: @{}/{} to {}, from {} to {} instead of {} to {}",
-        header.lineage,
+        "its log returns for {it}: txid {} to {}, from {} to {} instead of {} to {}",
         header.first,
         header.last,
         header.checksum_before,
@@ -46,7 +45,7 @@ pub fn check(record: &SegmentRecord, parts: Option<Vec<Bytes>>, folded: Option<T
 #[cfg(test)]
 mod tests {
     use seawall_proto::checksum::Checksum;
-    use seawall_proto::position::{Epoch, Lineage, PageNumber};
+    use seawall_proto::position::{Epoch, Incarnation, PageNumber};
     use seawall_proto::segment::{SegmentEncoder, SegmentHeader, SegmentKind};
 
     use super::*;
@@ -57,7 +56,6 @@ mod tests {
         let page = [3; 512];
         let mut encoder = SegmentEncoder::new(SegmentHeader {
             page_size: PAGE_SIZE,
-            lineage: Lineage(1),
             first: Txid(7),
             last: Txid(7),
             checksum_before: Checksum(5),
@@ -67,7 +65,7 @@ mod tests {
         encoder.commit(1, 0, Checksum(9)).unwrap();
         let (parts, summary) = encoder.finish().unwrap();
         let record = SegmentRecord {
-            lineage: Lineage(1),
+            incarnation: Incarnation(1),
             epoch: Epoch(1),
             first: Txid(7),
             last: Txid(7),
@@ -77,6 +75,7 @@ mod tests {
             page_size: PAGE_SIZE,
             page_count: 1,
             bytes: summary.bytes,
+            is_skip: false,
             entries: vec![12],
         };
         (record, parts)

@@ -46,26 +46,26 @@ mod tests {
 
     #[test]
     fn takes_the_very_bytes() {
-        assert_eq!(check(&image(2), PAGE_SIZE, &position(1, 7, 2), &history(&[1, 2, 3])), Ok(()));
+        assert_eq!(check(&image(2), PAGE_SIZE, &position(7, 2), &history(&[1, 2, 3])), Ok(()));
     }
 
     #[test]
     fn refuses_one_wrong_byte() {
         let mut image = image(2);
         image[700] ^= 1;
-        let error = check(&image, PAGE_SIZE, &position(1, 7, 2), &history(&[1, 2, 3])).unwrap_err();
+        let error = check(&image, PAGE_SIZE, &position(7, 2), &history(&[1, 2, 3])).unwrap_err();
         assert!(error.contains("has the checksum"), "{error}");
     }
 
     #[test]
     fn refuses_what_the_source_never_was() {
-        let error = check(&image(4), PAGE_SIZE, &position(1, 7, 4), &history(&[1, 2, 3])).unwrap_err();
+        let error = check(&image(4), PAGE_SIZE, &position(7, 4), &history(&[1, 2, 3])).unwrap_err();
         assert!(error.contains("never in that state"), "{error}");
     }
 
     #[test]
     fn refuses_a_file_that_is_cut() {
-        assert!(check(&image(2)[..1000], PAGE_SIZE, &position(1, 7, 2), &history(&[2])).is_err());
+        assert!(check(&image(2)[..1000], PAGE_SIZE, &position(7, 2), &history(&[2])).is_err());
     }
 
     #[test]
@@ -75,7 +75,7 @@ mod tests {
         content.hash ^= 1;
         let mut source = SourceHistory::new();
         source.record(std::time::Duration::ZERO, content);
-        let error = check(&image(2), PAGE_SIZE, &position(1, 7, 2), &source).unwrap_err();
+        let error = check(&image(2), PAGE_SIZE, &position(7, 2), &source).unwrap_err();
         assert!(error.contains("is not that state"), "{error}");
     }
 }

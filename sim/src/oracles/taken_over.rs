@@ -1,6 +1,6 @@
 //! A machine that takes a database over goes on with everything that the one before was promised.
 //!
-//! Source: ADR 28, "either the old generation sees the new record, or the new one's listing sees the upload".
+//! Source: ADR 34, "either the old generation sees the new record, or the new one's listing sees the upload".
 
 use seawall_proto::checksum::Checksum;
 

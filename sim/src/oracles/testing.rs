@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use seawall_proto::position::{Lineage, PageSize, Position, Txid};
+use seawall_proto::position::{PageSize, Position, Txid};
 
 use crate::application::history::{Content, SourceHistory};
 
@@ -32,6 +32,6 @@ pub(crate) fn history(tags: &[u8]) -> SourceHistory {
 }
 
 /// A position whose state is [`image`] of `tag`.
-pub(crate) fn position(lineage: u64, txid: u64, tag: u8) -> Position {
-    Position { lineage: Lineage(lineage), txid: Txid(txid), checksum: content(tag).checksum }
+pub(crate) fn position(txid: u64, tag: u8) -> Position {
+    Position { txid: Txid(txid), checksum: content(tag).checksum }
 }

@@ -4,22 +4,20 @@
 //! data is uploaded": the object is uploaded first, then its watermark goes through Raft.
 
 use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::Txid;
 
 /// Checks that the `objects` at a destination lead from an empty database to `watermark` without a gap. Restores check
 /// that the objects contain what their names say.
 ///
 /// # Errors
 /// Describes what is missing.
-pub fn check(objects: impl IntoIterator<Item = ObjectName>, lineage: Lineage, watermark: Txid) -> Result<(), String> {
-    let reached = Reached::by(objects, lineage);
+pub fn check(objects: impl IntoIterator<Item = ObjectName>, watermark: Txid) -> Result<(), String> {
+    let reached = Reached::by(objects);
     if watermark == Txid::NONE || reached.contains(watermark) {
         return Ok(());
     }
     let below = reached.nearest_below(watermark);
-    Err(format!(
-        "the watermark is @{lineage}/{watermark}, but the objects lead only to {below}, where nothing continues"
-    ))
+    Err(format!("the watermark is {watermark}, but the objects lead only to {below}, where nothing continues"))
 }
 
 /// Checks that the `objects` at a destination lead to every state from `first` to `watermark`, not only to the last
@@ -29,16 +27,13 @@ pub fn check(objects: impl IntoIterator<Item = ObjectName>, lineage: Lineage, wa
 /// Describes the gap.
 pub fn check_history(
     objects: impl IntoIterator<Item = ObjectName>,
-    lineage: Lineage,
     first: Txid,
     watermark: Txid,
 ) -> Result<(), String> {
-    let reached = Reached::by(objects, lineage);
+    let reached = Reached::by(objects);
     match (first.max(Txid(1)).0..=watermark.0).find(|txid| !reached.contains(Txid(*txid))) {
         None => Ok(()),
-        Some(missing) => {
-            Err(format!("of the states {first} to {watermark} of lineage {lineage}, {missing} is missing"))
-        }
+        Some(missing) => Err(format!("of the states {first} to {watermark}, {missing} is missing")),
     }
 }
 
@@ -46,8 +41,8 @@ pub fn check_history(
 struct Reached(Vec<(Txid, Txid)>);
 
 impl Reached {
-    fn by(objects: impl IntoIterator<Item = ObjectName>, lineage: Lineage) -> Self {
-        let mut objects: Vec<ObjectName> = objects.into_iter().filter(|object| object.lineage == lineage).collect();
+    fn by(objects: impl IntoIterator<Item = ObjectName>) -> Self {
+        let mut objects: Vec<ObjectName> = objects.into_iter().collect();
         // An object ends after everything that it continues.
         objects.sort_by_key(|object| object.last);
         let mut reached = Self(vec![(Txid::NONE, Txid::NONE)]);
@@ -90,53 +85,51 @@ mod tests {
 
     use super::*;
 
-    fn object(lineage: u64, level: Level, first: u64, last: u64) -> ObjectName {
-        let (lineage, first, last) = (Lineage(lineage), Txid(first), Txid(last));
-        ObjectName { lineage, level, first, last, checksum_after: Checksum(last.0), base: None }
+    fn object(level: Level, first: u64, last: u64) -> ObjectName {
+        let (first, last) = (Txid(first), Txid(last));
+        ObjectName { level, first, last, checksum_after: Checksum(last.0), start: 2 }
     }
 
     #[test]
     fn a_chain_from_the_beginning_or_from_a_snapshot_is_enough() {
         let objects = [
-            object(1, Level::Log, 1, 2),
-            object(1, Level::Snapshot, 1, 4),
-            object(1, Level::Log, 4, 6),
-            object(1, Level::One, 7, 9),
-            object(1, Level::Log, 10, 12),
+            object(Level::Log, 1, 2),
+            object(Level::Snapshot, 1, 4),
+            object(Level::Log, 4, 6),
+            object(Level::One, 7, 9),
+            object(Level::Log, 10, 12),
         ];
         for watermark in [2, 4, 5, 6, 9, 11, 12] {
-            assert_eq!(check(objects, Lineage(1), Txid(watermark)), Ok(()), "{watermark}");
+            assert_eq!(check(objects, Txid(watermark)), Ok(()), "{watermark}");
         }
     }
 
     #[test]
-    fn a_watermark_ahead_in_a_gap_behind_one_or_in_another_lineage_is_seen() {
+    fn a_watermark_ahead_in_a_gap_or_behind_one_is_seen() {
         let objects = [
-            object(1, Level::Log, 1, 4),
-            object(1, Level::Log, 7, 9),
-            object(1, Level::One, 5, 9),
-            object(1, Level::Snapshot, 1, 20),
-            object(2, Level::Log, 10, 20),
+            object(Level::Log, 1, 4),
+            object(Level::Log, 7, 9),
+            object(Level::One, 5, 9),
+            object(Level::Snapshot, 1, 20),
         ];
         for (watermark, reached) in [(5, 4), (8, 4), (19, 9), (21, 20)] {
-            let error = check(objects, Lineage(1), Txid(watermark)).unwrap_err();
+            let error = check(objects, Txid(watermark)).unwrap_err();
             assert!(error.contains(&format!("lead only to {reached}")), "{error}");
         }
-        assert_eq!(check(objects, Lineage(1), Txid(9)), Ok(()));
-        assert_eq!(check(objects, Lineage(1), Txid(20)), Ok(()));
-        assert!(check(objects, Lineage(2), Txid(20)).is_err() && check(objects, Lineage(3), Txid(1)).is_err());
+        assert_eq!(check(objects, Txid(9)), Ok(()));
+        assert_eq!(check(objects, Txid(20)), Ok(()));
     }
 
     #[test]
     fn history_is_every_state_from_the_floor_on() {
         let objects = [
-            object(1, Level::Snapshot, 1, 6),
-            object(1, Level::One, 7, 9),
-            object(1, Level::One, 7, 10),
-            object(1, Level::Log, 8, 12),
-            object(1, Level::Log, 13, 14),
+            object(Level::Snapshot, 1, 6),
+            object(Level::One, 7, 9),
+            object(Level::One, 7, 10),
+            object(Level::Log, 8, 12),
+            object(Level::Log, 13, 14),
         ];
-        let check = |first, watermark| check_history(objects, Lineage(1), Txid(first), Txid(watermark));
+        let check = |first, watermark| check_history(objects, Txid(first), Txid(watermark));
         assert_eq!((check(9, 14), check(10, 14)), (Ok(()), Ok(())));
         assert!(check(8, 14).unwrap_err().contains(" 8 is missing") && check(9, 15).is_err());
     }

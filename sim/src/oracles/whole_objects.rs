@@ -17,11 +17,11 @@ pub fn check(name: &ObjectName, content: Bytes) -> Result<(), String> {
     while decoder.next().map_err(|error| error.to_string())?.is_some() {}
     let summary = decoder.finish().map_err(|error| error.to_string())?;
     let header = &summary.header;
-    let held = (header.lineage, header.first, header.last, summary.checksum_after);
-    if held == (name.lineage, name.first, name.last, name.checksum_after) {
+    let held = (header.first, header.last, summary.checksum_after);
+    if held == (name.first, name.last, name.checksum_after) {
         Ok(())
     } else {
-        Err(format!("it contains @{} {}-{} with {}", header.lineage, header.first, header.last, summary.checksum_after))
+        Err(format!("it contains {}-{} with {}", header.first, header.last, summary.checksum_after))
     }
 }
 
@@ -29,7 +29,7 @@ pub fn check(name: &ObjectName, content: Bytes) -> Result<(), String> {
 mod tests {
     use seawall_proto::checksum::Checksum;
     use seawall_proto::object_name::Level;
-    use seawall_proto::position::{Lineage, PageNumber, PageSize, Txid};
+    use seawall_proto::position::{PageNumber, PageSize, Txid};
     use seawall_proto::segment::{SegmentEncoder, SegmentHeader, SegmentKind};
 
     use super::*;
@@ -39,7 +39,6 @@ mod tests {
         let checksum_after = Checksum::of_page(PageNumber(1), &page);
         let header = SegmentHeader {
             kind: SegmentKind::Log,
-            lineage: Lineage(1),
             first: Txid(1),
             last: Txid(1),
             checksum_before: Checksum::EMPTY,
@@ -50,14 +49,7 @@ mod tests {
         encoder.commit(1, 0, checksum_after).unwrap();
         let (pieces, _) = encoder.finish().unwrap();
         let content = pieces.concat();
-        let name = ObjectName {
-            lineage: Lineage(1),
-            level: Level::Log,
-            first: Txid(1),
-            last: Txid(1),
-            checksum_after,
-            base: None,
-        };
+        let name = ObjectName { level: Level::Log, first: Txid(1), last: Txid(1), checksum_after, start: 2 };
         (name, content)
     }
 
@@ -66,7 +58,7 @@ mod tests {
         let (name, content) = object();
         assert_eq!(check(&name, content.clone().into()), Ok(()));
         let other = ObjectName { last: Txid(2), ..name };
-        assert!(check(&other, content.clone().into()).unwrap_err().contains("it contains @1 1-1"));
+        assert!(check(&other, content.clone().into()).unwrap_err().contains("it contains 1-1"));
         for byte in 0..content.len() {
             let mut damaged = content.clone();
             damaged[byte] ^= 1;

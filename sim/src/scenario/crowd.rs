@@ -58,8 +58,8 @@ fn has_arrived(stage: &Stage, source: &Source) -> Result<(), String> {
             return Err(format!("`{name}` is {head} on node {number}, but its source is {newest:?}"));
         }
         for (index, bucket) in stage.cluster.buckets().iter().enumerate() {
-            let reached = view.destinations.get(bucket.name()).map(|known| (known.lineage, known.watermark));
-            if reached != Some((view.head.lineage, view.head.txid)) && !stage.is_liar(index) {
+            let reached = view.destinations.get(bucket.name()).map(|known| (known.incarnation, known.watermark));
+            if reached != Some((view.head.incarnation, view.head.txid)) && !stage.is_liar(index) {
                 return Err(format!("according to node {number}, {} does not have the newest `{name}`", bucket.name()));
             }
         }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use seawall_host::net::ChannelOptions;
 use seawall_host::time::{self, UnixMillis};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::object_name::{Level, ObjectName, origin_name};
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::object_name::{Level, ObjectName};
+use seawall_proto::position::{Incarnation, Position, Txid};
 use seawall_server::restore::{ClusterSource, DestinationSource, RestoreSource, When};
 
 use super::positions::{PositionWatch, has_excused_gap};
@@ -104,7 +104,7 @@ pub(super) async fn images_heal(stage: &Stage) {
             for name in node.replica().databases() {
                 let Some(view) = node.replica().database(&name) else { continue };
                 let number = index + 1;
-                let image = node.images().get(&name, Lineage(view.head.lineage));
+                let image = node.images().get(&name, Incarnation(view.head.incarnation));
                 let status = image.ok_or_else(|| format!("node {number} has no image of `{name}`"))?.status();
                 let why = status.quarantined.unwrap_or_default();
                 if !why.is_empty() || status.position.txid.0 < view.head.txid {
@@ -120,9 +120,7 @@ pub(super) async fn images_heal(stage: &Stage) {
 
 /// Makes a new write to each database, which must be acknowledged and reach every honest destination.
 pub(super) async fn takes_a_fresh_write(stage: &Stage) {
-    let buckets = stage.cluster.buckets().iter().enumerate();
-    let honest: Vec<String> =
-        buckets.filter(|(index, _)| !stage.is_liar(*index)).map(|(_, bucket)| bucket.name().to_owned()).collect();
+    let honest: Vec<String> = stage.honest_buckets().map(|(_, bucket)| bucket.name().to_owned()).collect();
     for host in &stage.hosts {
         for source in host.application.sources() {
             fresh_write(host, source, &honest).await;
@@ -193,13 +191,10 @@ pub(super) async fn destinations_mend(stage: &Stage) {
                 stage.cluster.buckets().iter().enumerate().filter(|(index, _)| !stage.is_liar(*index))
             {
                 let Some(progress) = view.destinations.get(bucket.name()) else { continue };
-                let promised = (Lineage(progress.lineage), Txid(progress.watermark));
+                let promised = Txid(progress.watermark);
                 let whole = whole_objects(bucket, &name);
                 let at = |error: String| format!("`{name}` at {}: {error}", bucket.name());
-                watermark::check(whole.iter().copied(), promised.0, promised.1).map_err(at)?;
-                if promised.1 > Txid::NONE && bucket.peek(&format!("{name}/{}", origin_name(promised.0))).is_none() {
-                    return Err(at("its origin is still lost".to_owned()));
-                }
+                watermark::check(whole.iter().copied(), promised).map_err(at)?;
                 let said = view.verifications.get(bucket.name());
                 let said = said.ok_or_else(|| at("it was never verified".to_owned()))?;
                 if said.problems > 0 || said.lost_transactions > 0 {
@@ -210,11 +205,10 @@ pub(super) async fn destinations_mend(stage: &Stage) {
                 let had: Vec<ObjectName> = others.flat_map(|(_, other)| whole_objects(other, &name)).collect();
                 // History may start anywhere. But what a verification has seen must stay until retention deletes single
                 // transactions.
-                let floors = progress.floors.iter().find(|floors| floors.lineage == progress.lineage);
-                let floor = floors.map_or(0, |floors| floors.level_zero);
+                let floor = progress.floors.unwrap_or_default().level_zero;
                 let is_promised = |lost: &ObjectName| {
-                    let is_seen = lost.first.0 >= said.first_txid && lost.last <= promised.1;
-                    lost.lineage == promised.0 && is_seen && lost.last.0 >= floor
+                    let is_seen = lost.first.0 >= said.first_txid && lost.last <= promised;
+                    is_seen && lost.last.0 >= floor
                 };
                 if let Some(missing) = missing_transactions(bucket, &name, &had, is_promised) {
                     return Err(at(format!(
@@ -245,12 +239,8 @@ fn missing_transactions(
 ) -> Option<ObjectName> {
     let parse = |object: String| object.strip_prefix(&format!("{name}/"))?.parse::<ObjectName>().ok();
     let there: Vec<ObjectName> = bucket.names().into_iter().filter_map(parse).collect();
-    let holds = |it: &ObjectName, lineage: Lineage, txid: u64| {
-        it.level == Level::Log && it.lineage == lineage && (it.first.0..=it.last.0).contains(&txid)
-    };
-    let is_there = |lost: &ObjectName| {
-        (lost.first.0..=lost.last.0).all(|txid| there.iter().any(|it| holds(it, lost.lineage, txid)))
-    };
+    let holds = |it: &ObjectName, txid: u64| it.level == Level::Log && (it.first.0..=it.last.0).contains(&txid);
+    let is_there = |lost: &ObjectName| (lost.first.0..=lost.last.0).all(|txid| there.iter().any(|it| holds(it, txid)));
     let mut lost = bucket.forgotten().into_iter().filter_map(parse);
     lost.find(|lost| lost.level == Level::Log && is_promised(lost) && had.contains(lost) && !is_there(lost))
 }
@@ -272,6 +262,16 @@ pub(super) async fn gives_everything_back(stage: &Stage, watch: &PositionWatch, 
             for index in 0..stage.cluster.buckets().len() {
                 is_sound(stage, source, index).await;
             }
+        }
+    }
+}
+
+/// Every honest destination gives back the newest state of every database. Applications must not write meanwhile.
+pub(super) async fn destinations_give_back(stage: &Stage) {
+    let watch = PositionWatch::default();
+    for (host, source) in stage.sources() {
+        for (index, _) in stage.honest_buckets() {
+            newest(stage, host, source, &watch, Origin::Bucket(index), Expect::Everything).await;
         }
     }
 }
@@ -407,13 +407,13 @@ async fn earlier(stage: &Stage, source: &Source, watch: &PositionWatch, retentio
         });
         let Some((position, origin)) = chosen else { return };
         let make = origin.source(stage, source);
-        let given = stage.operator.restore(make, When::Txid(position.txid), Some(position.lineage)).await;
+        let given = stage.operator.restore(make, When::Txid(position.txid), None).await;
         let given = match given {
             Ok(given) => given,
             // If a leader never had the log that a destination lacks, the destination continues from a snapshot, with a
             // reported gap.
             Err(RestoreFailure::Refused(_)) if has_excused_gap(stage) => continue,
-            Err(RestoreFailure::Refused(_)) if retention.has_expired(stage, name, &position) => continue,
+            Err(RestoreFailure::Refused(_)) if retention.has_expired(stage, name, position.txid) => continue,
             // Objects that two destinations have lost cannot be repaired, and recent damage may not have been found
             // yet. This also affects objects that nodes fetch.
             Err(RestoreFailure::Refused(_)) if stage.configuration.has(FaultFamily::RottingPlaces) => continue,
@@ -443,7 +443,7 @@ async fn at_times(stage: &Stage, source: &Source, watch: &PositionWatch, retenti
     let world = world::current();
     let name = source.name();
     for _ in 0..TIMES {
-        let Some((lineage, time)) = watch.times.pick(name) else { return };
+        let Some(time) = watch.times.pick(name) else { return };
         let origins = Origin::all(stage);
         let Some(origin) = world.draw(Stream::Oracles, |random| random.pick(&origins).copied()) else { return };
         // Objects that two destinations have lost cannot be repaired, and recent damage may not have been found yet.
@@ -451,20 +451,18 @@ async fn at_times(stage: &Stage, source: &Source, watch: &PositionWatch, retenti
             || stage.configuration.has(FaultFamily::RottingPlaces)
             || matches!(origin, Origin::Bucket(index) if stage.is_liar(index));
         let when = When::Time(UnixMillis(time));
-        let given = match stage.operator.restore(origin.source(stage, source), when, Some(lineage)).await {
+        let given = match stage.operator.restore(origin.source(stage, source), when, None).await {
             Ok(given) => given,
             Err(RestoreFailure::Refused(_)) if may_lack => continue,
             // The remaining history starts later.
-            Err(RestoreFailure::Refused(_))
-                if retention.has_expired(stage, name, &Position { lineage, ..Position::default() }) =>
-            {
+            Err(RestoreFailure::Refused(_)) if retention.has_expired(stage, name, Txid::NONE) => {
                 continue;
             }
             Err(error) => {
                 return world.violate(GIVES_BACK, format!("`{name}` as of {time} from {origin:?}: {error}"));
             }
         };
-        let may_lack = may_lack || retention.has_expired(stage, name, &given.position);
+        let may_lack = may_lack || retention.has_expired(stage, name, given.position.txid);
         watch.times.judge(name, time, &given.position, may_lack, &format!("{origin:?}"));
         watch.observe(name, &given.position, &format!("a restore to a time from {origin:?}"));
         let compared = source.with_history(|history| {

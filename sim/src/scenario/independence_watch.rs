@@ -89,8 +89,8 @@ fn look(stage: &Stage, independence: &mut Independence, now: Duration, is_well: 
     for (view, name) in views {
         for (index, bucket) in stage.cluster.buckets().iter().enumerate() {
             let known = view.destinations.get(bucket.name());
-            let watermark = known.map_or((0, 0), |known| (known.lineage, known.watermark));
-            let upload = Upload { leader: (leader, term), head: (view.head.lineage, view.head.txid), watermark };
+            let watermark = known.map_or(0, |known| known.watermark);
+            let upload = Upload { leader: (leader, term), head: view.head.txid, watermark };
             let key = (name.clone(), bucket.name().to_owned());
             if let Err(error) = independence.observe(key, is_well(index).then_some(upload), now) {
                 world.violate(PROPERTY, error);

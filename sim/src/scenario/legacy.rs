@@ -1,33 +1,37 @@
-//! What lost clusters have left at destinations that other clusters use too.
+//! What lost clusters have left at destinations, where later clusters go on with the same history.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use seawall_proto::checksum::Checksum;
+use seawall_destination::Deletion;
+use seawall_history::GenerationId;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Position, Txid};
 use seawall_replica::state::DatabaseView;
 use seawall_server::restore::When;
 
-use super::finale::Origin;
+use super::finale::{self, Origin};
+use super::retention_watch::segment_of;
 use crate::application::source::Source;
-use crate::destination::{Bucket, Change, JournalEntry};
-use crate::oracles::own_lineages;
+use crate::destination::{Bucket, Change};
+use crate::fault_family::FaultFamily;
+use crate::oracles::one_history;
+use crate::oracles::retention::{self, Aged};
 use crate::random::Stream;
 use crate::stage::Stage;
-use crate::world;
+use crate::world::{self, Machine, WALL_ORIGIN_MS};
 
-const LEFT_ALONE: &str = "clusters do not touch each other's lineages until they expire";
-/// How long it may take from a listing to the first deletion.
-const UNDER_WAY: Duration = Duration::from_secs(2);
+const KEPT: &str = "the last state of each cluster can be restored until it expires";
+/// How long it may take until expired objects are deleted: enough for several sweeps.
+const SWEEPING: Duration = Duration::from_secs(60);
 
-/// The lineages of earlier clusters, most of which are lost.
+/// What earlier clusters have left, most of which are lost.
+#[derive(Default)]
 pub(super) struct Legacy {
-    /// The indexes of the destinations that never lied to these clusters.
-    honest: Vec<usize>,
-    lineages: BTreeSet<Lineage>,
-    /// The newest state of each database in each of these clusters.
-    heads: BTreeMap<DatabaseName, Vec<Position>>,
+    /// The newest state of each database in each of these clusters, and the generation that committed it.
+    heads: BTreeMap<DatabaseName, Vec<(GenerationId, Position)>>,
+    /// Whether one of them has had wrong clocks.
+    has_skew: bool,
 }
 
 /// What the leader knows about each database.
@@ -39,128 +43,99 @@ pub(super) fn databases(stage: &Stage) -> BTreeMap<DatabaseName, DatabaseView> {
     names.filter_map(|name| Some((name.clone(), node.replica().database(&name)?))).collect()
 }
 
-fn lineages(databases: &BTreeMap<DatabaseName, DatabaseView>) -> BTreeSet<Lineage> {
-    databases.values().map(|view| Lineage(view.head.lineage)).collect()
-}
-
 impl Legacy {
-    /// No clusters yet. Destinations that have lied in `first` are not trusted.
-    pub(super) fn new(first: &Stage) -> Self {
-        let honest = (0..first.cluster.buckets().len()).filter(|index| !first.is_liar(*index)).collect();
-        Self { honest, lineages: BTreeSet::new(), heads: BTreeMap::new() }
-    }
-
-    /// Records the current state of a cluster.
+    /// Records the current state of a cluster, which every honest destination has.
     pub(super) fn take(&mut self, stage: &Stage) {
-        let databases = databases(stage);
-        self.lineages.extend(lineages(&databases));
-        for (name, DatabaseView { head, .. }) in databases {
-            let (txid, checksum) = (Txid(head.txid), Checksum(head.checksum));
-            let head = Position { lineage: Lineage(head.lineage), txid, checksum };
-            self.heads.entry(name).or_default().push(head);
+        self.has_skew = self.has_skew(stage);
+        for (name, view) in databases(stage) {
+            self.heads.entry(name).or_default().push((view.state().generation(), Position::from(&view.head)));
         }
     }
 
-    /// Forgets the lineages that never started at some destination, because another cluster was faster there.
-    pub(super) fn forget_unstarted(&mut self, stage: &Stage) {
-        for (name, heads) in &mut self.heads {
-            let has_started = |head: &Position| {
-                let mut buckets = stage.cluster.buckets().iter();
-                buckets.all(|bucket| !journal_of(bucket, name, head.lineage).is_empty())
-            };
-            // The earlier ones had the destinations to themselves.
-            let last_two = heads.split_off(heads.len().saturating_sub(2));
-            heads.extend(last_two.into_iter().filter(has_started));
-        }
+    /// Whether one of these clusters, or that of `stage`, has had wrong clocks.
+    pub(super) fn has_skew(&self, stage: &Stage) -> bool {
+        let mut moved = stage.cluster.nodes().iter().map(|node| world::current().wall_clock_moved(node.machine));
+        self.has_skew || stage.configuration.has(FaultFamily::Clocks) || moved.any(|moved| moved != (0..=0))
     }
 
-    /// Whether every destination has a lineage: it has started there, and has not expired.
-    pub(super) fn is_whole(&self, stage: &Stage, name: &DatabaseName, lineage: Lineage) -> bool {
-        self.heads.get(name).is_some_and(|heads| heads.iter().any(|head| head.lineage == lineage))
-            && !stage.cluster.buckets().iter().any(|bucket| has_expired(bucket, name, lineage))
-    }
-
-    /// Checks that a later cluster has not changed what the earlier ones left, until it expired. Its first requests follow the `seen`
-    /// journal entries of each destination.
-    pub(super) async fn is_left_alone(&self, stage: &Stage, seen: &[usize]) {
-        let world = world::current();
-        let own = lineages(&databases(stage));
-        if let Err(error) = own_lineages::check_unique(&own, &self.lineages) {
-            return world.violate("lineages are globally unique", error);
-        }
-        for (bucket, seen) in stage.cluster.buckets().iter().zip(seen) {
-            for entry in bucket.journal_since(*seen) {
-                // Requests of an earlier cluster may still arrive.
-                if stage.cluster.nodes().iter().any(|node| node.machine == entry.by)
-                    && !is_expiry(bucket, &entry, stage.configuration.retention.age)
-                    && let Err(error) = own_lineages::check_touched(&entry.name, &own)
-                {
-                    return world.violate(LEFT_ALONE, format!("{}: {error}", bucket.name()));
-                }
-            }
-        }
-        self.is_there(stage).await;
-    }
-
-    /// Restores the newest states of all clusters so far, each from a random destination.
+    /// Restores the newest states of all clusters so far, each from a random destination, by txid or by generation.
     pub(super) async fn is_there(&self, stage: &Stage) {
-        let world = world::current();
-        for host in &stage.hosts {
-            for source in host.application.sources() {
-                for head in self.heads.get(source.name()).into_iter().flatten() {
-                    let bucket = world.draw(Stream::Oracles, |random| random.pick(&self.honest).copied());
-                    let is_kept =
-                        |index: &usize| !has_expired(&stage.cluster.buckets()[*index], source.name(), head.lineage);
-                    if let Some(bucket) = bucket.filter(is_kept) {
-                        gives_back(stage, source, head, bucket).await;
-                    }
+        let honest: Vec<usize> = stage.honest_buckets().map(|(index, _)| index).collect();
+        for (_, source) in stage.sources() {
+            for &(generation, head) in self.heads.get(source.name()).into_iter().flatten() {
+                let (bucket, by_txid) = world::current()
+                    .draw(Stream::Oracles, |random| (random.pick(&honest).copied(), random.chance(0.5)));
+                if let Some(bucket) = bucket {
+                    gives_back(stage, source, bucket, (!by_txid).then_some(generation), head).await;
                 }
+            }
+        }
+    }
+
+    /// Waits until the cluster of `stage` has deleted what has expired by now, whichever cluster uploaded it. It would
+    /// wait for a clock that is behind.
+    pub(super) async fn expires(&self, stage: &Stage) {
+        let kept = &stage.configuration.retention;
+        if kept.deletion == Deletion::Never || self.has_skew(stage) {
+            return;
+        }
+        let now = WALL_ORIGIN_MS + world::current().time().as_millis() as i64;
+        for (_, source) in stage.sources() {
+            let folder = format!("{}/", source.name());
+            for bucket in stage.cluster.buckets().iter().filter(|bucket| !bucket.has_damaged(&folder)) {
+                finale::within(SWEEPING, || {
+                    let objects = bucket.objects_below(&folder).into_iter().filter_map(|object| {
+                        let age = u64::try_from(now - object.modified?.0).unwrap_or(0);
+                        Some((segment_of(&object.name)?.1, Duration::from_millis(age)))
+                    });
+                    let left: Vec<Aged> = objects.collect();
+                    retention::check_bounded(&left, kept)
+                        .map_err(|error| format!("{}/{folder}: {error}", bucket.name()))
+                })
+                .await;
             }
         }
     }
 }
 
-/// What has happened to the objects of a lineage.
-fn journal_of(bucket: &Bucket, name: &DatabaseName, lineage: Lineage) -> Vec<JournalEntry> {
-    let prefix = format!("{name}/@{lineage}/");
-    bucket.journal().into_iter().filter(|entry| entry.name.starts_with(&prefix)).collect()
+/// Checks that the cluster of `stage` has deleted nothing while another one owned the history.
+pub(super) fn only_the_owner_deletes(stage: &Stage) {
+    let nodes: Vec<Machine> = stage.cluster.nodes().iter().map(|node| node.machine).collect();
+    for (_, bucket) in stage.honest_buckets() {
+        let journal = bucket.journal();
+        for (_, source) in stage.sources() {
+            if let Err(error) = one_history::check_deletions(&journal, &format!("{}/", source.name()), &nodes) {
+                world::current().violate("only the owner of a history deletes", format!("{}: {error}", bucket.name()));
+            }
+        }
+    }
 }
 
-/// Whether `entry` deletes an object of a lineage whose objects have all been there for `age`.
-fn is_expiry(bucket: &Bucket, entry: &JournalEntry, age: Duration) -> bool {
-    let Some((name, object)) = entry.name.split_once("/@") else { return false };
-    let (Ok(name), Some(Ok(lineage))) = (name.parse(), object.split('/').next().map(str::parse)) else { return false };
-    let journal = journal_of(bucket, &name, lineage);
-    // An upload that comes while the lineage is being deleted cannot be foreseen.
-    let began = journal.iter().find(|other| other.by == entry.by).map_or(entry.at, |first| first.at);
-    let is_young = |other: &JournalEntry| {
-        matches!(other.change, Change::Created { .. }) && other.at + UNDER_WAY < began && other.at + age > began
-    };
-    matches!(entry.change, Change::Deleted { .. }) && !journal.iter().any(is_young)
+/// Whether retention has deleted a segment that ends at `txid` or later. `RetentionWatch` checks that this was not too
+/// early.
+pub(super) fn has_expired(bucket: &Bucket, name: &DatabaseName, txid: Txid) -> bool {
+    let deletions = bucket.journal().into_iter().filter(|entry| matches!(entry.change, Change::Deleted { .. }));
+    deletions.filter_map(|entry| segment_of(&entry.name)).any(|(database, it)| database == *name && it.last >= txid)
 }
 
-/// Whether a machine that has uploaded nothing of a lineage has begun to delete it.
-fn has_expired(bucket: &Bucket, name: &DatabaseName, lineage: Lineage) -> bool {
-    let (deletions, others): (Vec<_>, Vec<_>) =
-        journal_of(bucket, name, lineage).into_iter().partition(|entry| matches!(entry.change, Change::Deleted { .. }));
-    deletions.iter().any(|deletion| others.iter().all(|other| other.by != deletion.by))
-}
-
-/// Restores, from a destination, the newest state that an earlier cluster had of a database.
-async fn gives_back(stage: &Stage, source: &Source, head: &Position, bucket: usize) {
-    let make = Origin::Bucket(bucket).source(stage, source);
-    let what = match stage.operator.restore(make, When::Newest, Some(head.lineage)).await {
-        Ok(given) if given.position == *head => return,
+/// Restores a `state` of an earlier cluster from a destination: as the last one of `generation`, or else by its txid.
+pub(super) async fn gives_back(
+    stage: &Stage,
+    source: &Source,
+    bucket: usize,
+    generation: Option<GenerationId>,
+    state: Position,
+) {
+    let when = if generation.is_some() { When::Newest } else { When::Txid(state.txid) };
+    let what = match stage.operator.restore(Origin::Bucket(bucket).source(stage, source), when, generation).await {
+        Ok(given) if given.position == state => return,
         Ok(given) => format!("it returned {}", given.position),
         Err(error) => error.to_string(),
     };
     let (name, bucket) = (source.name(), &stage.cluster.buckets()[bucket]);
-    // It may have expired during the restore.
-    if has_expired(bucket, name, head.lineage) {
-        return;
+    if !has_expired(bucket, name, state.txid) {
+        let text =
+            format!("`{name}` was at {state}, but {} cannot restore that by {generation:?}: {what}", bucket.name());
+        world::current().violate(KEPT, text);
     }
-    let bucket = bucket.name();
-    let text =
-        format!("`{name}` was at {head} when its cluster was lost, but {bucket} cannot restore that state: {what}");
-    world::current().violate(LEFT_ALONE, text);
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use seawall_host::time;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_replica::consensus::Replica;
 use seawall_replica::store::image::ImageStore;
 use tokio::sync::oneshot;
@@ -60,14 +60,14 @@ async fn read(replica: &Replica, images: &ImageStore, may_lack: bool) -> Result<
     let databases = if may_lack { due_databases(replica.databases()) } else { replica.databases() };
     for name in databases {
         let Some(view) = replica.database(&name) else { continue };
-        let lineage = Lineage(view.head.lineage);
-        for record in replica.segments(&name, lineage, Txid::NONE, MAX_RECORDS) {
+        let incarnation = Incarnation(view.head.incarnation);
+        for record in replica.segments(&name, incarnation, Txid::NONE, MAX_RECORDS) {
             // Failed reads of the disk are not the log's fault.
             let Ok(parts) = replica.segment_bytes(&record).await else { continue };
-            let status = images.get(&name, lineage).map(|image| image.status());
+            let status = images.get(&name, incarnation).map(|image| image.status());
             let folded = status.filter(|status| status.quarantined.is_none()).map(|status| status.position.txid);
             // The node knows about the gap between image and log, and fetches another node's image.
-            let is_missing = |folded: Txid| folded < replica.held_after(&name, lineage);
+            let is_missing = |folded: Txid| folded < replica.held_after(&name, incarnation);
             let is_awaited = |folded: Txid| is_missing(folded) && (may_lack || folded == Txid::NONE);
             let folded = folded.filter(|folded| !is_awaited(*folded));
             log_gives_history::check(&record, parts, folded).map_err(|error| format!("`{name}`: {error}"))?;

@@ -1,18 +1,19 @@
 //! A cluster that loses its majority, and is recovered from a node that was behind. The lost nodes return later.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use seawall_host::time;
-use seawall_proto::object_name::ObjectName;
-use seawall_proto::position::{Epoch, Lineage};
-use seawall_replica::consensus::Taken;
+use seawall_proto::position::Epoch;
 
+use super::advice;
 use super::finale;
 use super::legacy::Legacy;
+use super::retention_watch::segment_of;
 use super::set_up::set_up_other_hosts;
+use super::succession::is_followed;
 use crate::application::directory::TemporaryDirectory;
+use crate::destination::{Change, JournalEntry};
 use crate::disk::Crash;
 use crate::random::Stream;
 use crate::stage::Stage;
@@ -33,7 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Plays the whole life of that cluster, which follows those of `legacy`. The directory holds the databases.
 pub(super) async fn live(first: Arc<Stage>, mut legacy: Legacy, directory: &TemporaryDirectory) {
     let world = world::current();
-    let Some(own) = begin(&first).await else { return };
+    begin(&first).await;
     first.cluster.crash(SURVIVOR, Crash::Power);
     let moves = world.draw(Stream::Faults, |random| random.chance(0.5));
     let stage = if moves { move_databases(&first, directory).await } else { Ok(first.clone()) };
@@ -41,38 +42,45 @@ pub(super) async fn live(first: Arc<Stage>, mut legacy: Legacy, directory: &Temp
         Ok(stage) => stage,
         Err(error) => return world.violate("the simulator can copy a database", error.to_string()),
     };
+    if moves {
+        stop_applications(&stage).await;
+    }
     finale::takes_a_fresh_write(&stage).await;
     others(&stage).for_each(|index| stage.cluster.crash(index, Crash::Power));
     time::sleep(SETTLED).await;
-    if let Err(error) = stage.cluster.recover(SURVIVOR, uploaded(&stage, &own)).await {
+    if let Err(error) = stage.cluster.recover(SURVIVOR).await {
         return world.violate("a cluster can be recovered from one node", error.to_string());
     }
     stage.cluster.bring_up(SURVIVOR);
     if moves {
         stage.hosts.iter().for_each(|host| host.kill_agent());
-        old_hosts_are_refused(&first).await;
+        let were_away = old_hosts_come_first(&first).await;
+        finale::destinations_give_back(&stage).await;
         restart_agents(&stage);
+        if were_away {
+            advice::follow_for_claims(&stage).await;
+        }
     }
     // Agents that were running come back by themselves.
     finale::takes_a_fresh_write(&stage).await;
     stop_applications(&stage).await;
+    finale::takes_a_fresh_write(&stage).await;
     lost_nodes_return(&stage).await;
     restart_agents(&stage);
     finale::takes_a_fresh_write(&stage).await;
+    finale::destinations_give_back(&stage).await;
     legacy.take(&stage);
     legacy.is_there(&stage).await;
 }
 
-/// Starts everything, and waits until all nodes have the databases. Returns their lineages.
-async fn begin(stage: &Stage) -> Option<BTreeSet<Lineage>> {
+/// Starts everything, and waits until all nodes have the databases.
+async fn begin(stage: &Stage) {
     (0..stage.configuration.nodes).for_each(|index| stage.cluster.launch(index));
     stage.hosts.iter().for_each(|host| host.start_application());
     restart_agents(stage);
+    is_followed(stage).await;
     finale::takes_a_fresh_write(stage).await;
     finale::heals(stage).await;
-    let survivor = stage.cluster.nodes()[SURVIVOR].node()?;
-    let views = survivor.replica().databases().into_iter().filter_map(|name| survivor.replica().database(&name));
-    Some(views.map(|view| Lineage(view.head.lineage)).collect())
 }
 
 /// Moves the applications to other hosts, and returns the stage with these. The old ones keep their files.
@@ -91,19 +99,24 @@ async fn move_databases(stage: &Stage, directory: &TemporaryDirectory) -> anyhow
     Ok(moved)
 }
 
-/// The hosts that the survivor knows are the first to ask it, perhaps while the destinations are away.
-async fn old_hosts_are_refused(stage: &Stage) {
+/// The hosts that the survivor knows are the first to ask it. They must be refused, unless the destinations are away:
+/// then nobody knows better, and only their uploads are refused. Returns whether that was so.
+async fn old_hosts_come_first(stage: &Stage) -> bool {
     let (world, buckets) = (world::current(), stage.cluster.buckets());
     let is_away = world.draw(Stream::Faults, |random| random.chance(0.5));
     buckets.iter().for_each(|bucket| bucket.change_faults(|faults| faults.gone = is_away));
     restart_agents(stage);
     time::sleep(HEAD_START).await;
-    if granted(stage).any(|is_granted| is_granted) {
+    if !is_away && granted(stage).any(|is_granted| is_granted) {
         let text = "the recovered cluster follows a host that the lost nodes had given up".to_owned();
         world.violate("an old copy from another host does not become the newest state", text);
     }
-    stage.hosts.iter().for_each(|host| host.kill_agent());
     buckets.iter().for_each(|bucket| bucket.heal());
+    if is_away {
+        time::sleep(HEAD_START).await;
+    }
+    stage.hosts.iter().for_each(|host| host.kill_agent());
+    is_away
 }
 
 /// For each database, whether the agent of its host was granted it.
@@ -114,34 +127,24 @@ fn granted(stage: &Stage) -> impl Iterator<Item = bool> {
     })
 }
 
-/// The last transaction of each database at each destination, in the cluster's `own` lineages.
-fn uploaded(stage: &Stage, own: &BTreeSet<Lineage>) -> Vec<Taken> {
-    let mut taken = Vec::new();
-    for source in stage.hosts.iter().flat_map(|host| host.application.sources()) {
-        let folder = format!("{}/", source.name());
-        for bucket in stage.cluster.buckets() {
-            let objects = bucket.objects_below(&folder);
-            let names = objects.iter().filter_map(|it| it.name.strip_prefix(&folder)?.parse::<ObjectName>().ok());
-            let last = names.filter(|name| own.contains(&name.lineage)).map(|name| name.last).max();
-            let (database, destination) = (source.name().clone(), bucket.name().to_owned());
-            taken.extend(last.map(|last| Taken { database, destination, last }));
-        }
-    }
-    taken
-}
-
-/// The lost nodes return while the survivor is down, and acknowledge commits. They must leave the destinations alone,
-/// and stop once it is back.
+/// The lost nodes return while the survivor is down, and acknowledge commits. They may only upload what is then
+/// left behind, and must stop once it is back.
 async fn lost_nodes_return(stage: &Stage) {
     let (world, nodes) = (world::current(), stage.cluster.nodes());
     stage.cluster.crash(SURVIVOR, Crash::Process);
-    let seen: Vec<usize> = stage.cluster.buckets().iter().map(|bucket| bucket.journal().len()).collect();
+    let journals: Vec<_> = stage.honest_buckets().map(|(_, bucket)| (bucket, bucket.journal())).collect();
     others(stage).for_each(|index| stage.cluster.bring_up(index));
     restart_agents(stage);
     finale::acknowledges_a_fresh_write(stage).await;
     time::sleep(UNAWARE).await;
-    for (bucket, seen) in stage.cluster.buckets().iter().zip(seen) {
-        let mut entries = bucket.journal_since(seen).into_iter().filter(|entry| entry.name.contains("/@"));
+    for (bucket, before) in journals {
+        let is_left_behind = |entry: &JournalEntry| {
+            let Some((database, segment)) = segment_of(&entry.name) else { return false };
+            let mut earlier = before.iter().filter_map(|earlier| segment_of(&earlier.name));
+            matches!(entry.change, Change::Created { .. })
+                && earlier.any(|(of, it)| of == database && it.start > segment.start)
+        };
+        let mut entries = bucket.journal_since(before.len()).into_iter().filter(|entry| !is_left_behind(entry));
         if let Some(entry) = entries.find(|entry| others(stage).any(|index| nodes[index].machine == entry.by)) {
             let text = format!("{} at {}: {:?}", entry.name, bucket.name(), entry.change);
             world.violate("nodes that were given up leave the recovered cluster's history alone", text);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use seawall_host::time;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_replica::consensus::{InspectedMembership, RaftInspection};
 use seawall_replica::state::DatabaseView;
 use seawall_replica::store::log::LogId;
@@ -65,8 +65,8 @@ struct Running<'a> {
 }
 
 impl Running<'_> {
-    fn held_after(&self, database: &DatabaseName, lineage: Lineage) -> Option<Txid> {
-        world::current().within(self.it.machine, || self.node.replica().held_after(database, lineage))
+    fn held_after(&self, database: &DatabaseName, incarnation: Incarnation) -> Option<Txid> {
+        world::current().within(self.it.machine, || self.node.replica().held_after(database, incarnation))
     }
 }
 
@@ -93,7 +93,7 @@ impl Watched {
         self.lived.extend(up.map(|one| (one.seen.raft_id, now)));
         for one in &running {
             for (name, view) in databases(one) {
-                let held_after = one.held_after(&name, Lineage(view.head.lineage));
+                let held_after = one.held_after(&name, Incarnation(view.head.incarnation));
                 let known = self.held_after.entry((one.seen.raft_id, name.clone())).or_insert((None, now));
                 if known.0 != held_after {
                     *known = (held_after, now);
@@ -146,18 +146,18 @@ impl Watched {
         let is_fresh = leader.seen.leads == Some(change.into());
         for (name, view) in databases(leader) {
             let is_known = self.databases.get(&name).is_some_and(|since| *since + KNOWN_FOR <= world.time());
-            let lineage = Lineage(view.head.lineage);
-            let image = new.node.images().get(&name, lineage).map(|image| image.status());
+            let incarnation = Incarnation(view.head.incarnation);
+            let image = new.node.images().get(&name, incarnation).map(|image| image.status());
             // A failing disk may damage the image at any time.
             if !is_known || image.as_ref().is_some_and(|status| status.quarantined.is_some()) {
                 continue;
             }
-            let after = |one: &Running| one.held_after(&name, lineage);
+            let after = |one: &Running| one.held_after(&name, incarnation);
             let held_since = self.held_after.get(&(new.seen.raft_id, name.clone())).map_or(Duration::ZERO, |it| it.1);
             let is_fresh = is_fresh && held_since + ASKED <= world.time();
             // A node with the complete log does not need an image yet.
             let image = image.map_or(Txid::NONE, |status| status.position.txid);
-            let known = new.node.replica().database(&name).filter(|known| known.head.lineage == lineage.0);
+            let known = new.node.replica().database(&name).filter(|known| known.head.incarnation == incarnation.0);
             let held_after = after(new);
             if known.is_some() && held_after.is_none() {
                 // Its disk failed during this observation, which ended it.
@@ -165,14 +165,14 @@ impl Watched {
             }
             let held = known.and(held_after).map(|held_after| Holding {
                 image,
-                held_after: with_what_came_beside_the_log(new, &name, lineage, held_after),
+                held_after: with_what_came_beside_the_log(new, &name, incarnation, held_after),
             });
             let others = all
                 .iter()
                 .filter(|one| one.seen.raft_id != new.seen.raft_id && self.voters.contains(&one.seen.raft_id));
             let others: Vec<Txid> = others.filter_map(after).collect();
             let keeps_everything = is_fresh && !world.paths_reached().contains_key(DETACHED);
-            let reached = view.destinations.values().filter(|one| keeps_everything && one.lineage == lineage.0);
+            let reached = view.destinations.values().filter(|one| keeps_everything && one.incarnation == incarnation.0);
             let watermarks: Vec<Txid> = reached.map(|one| Txid(one.watermark)).collect();
             let head = Txid(view.head.txid);
             if let Err(error) = membership::check_could_lead(head, held, &watermarks, &others) {
@@ -185,9 +185,14 @@ impl Watched {
 
 /// If a segment was being shipped when a node received its snapshot, some of its parts came with the snapshot, and the
 /// others through the log. So the node has the whole segment, although its log starts in the middle.
-fn with_what_came_beside_the_log(one: &Running, name: &DatabaseName, lineage: Lineage, held_after: Txid) -> Txid {
+fn with_what_came_beside_the_log(
+    one: &Running,
+    name: &DatabaseName,
+    incarnation: Incarnation,
+    held_after: Txid,
+) -> Txid {
     let (Some(snapshot), Some(before)) = (one.seen.snapshot, held_after.0.checked_sub(1)) else { return held_after };
-    let segments = || one.node.replica().segments(name, lineage, Txid(before), 1);
+    let segments = || one.node.replica().segments(name, incarnation, Txid(before), 1);
     let last = world::current().within(one.it.machine, segments).unwrap_or_default().into_iter().next();
     let is_across = |entries: &[u64]| {
         entries.first().is_some_and(|first| *first <= snapshot.index)

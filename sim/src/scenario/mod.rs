@@ -1,5 +1,6 @@
 //! A whole run: faults, recovery, the final comparison, and the checks that run meanwhile.
 
+mod advice;
 mod bucket_watch;
 mod budget_watch;
 mod conclusion;

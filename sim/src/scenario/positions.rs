@@ -9,7 +9,7 @@ use seawall_host::time;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::ObjectName;
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Incarnation, Position, Txid};
 use seawall_proto::v1::DestinationProgress;
 use seawall_replica::state::SegmentRecord;
 
@@ -49,26 +49,33 @@ struct Watched {
     read: BTreeMap<(usize, u32, DatabaseName), chain::End>,
     claims: Claims,
     /// For each life of each node, the last known watermark of each destination.
-    known: BTreeMap<(usize, u32, DatabaseName, String), (Lineage, Txid)>,
+    known: BTreeMap<(usize, u32, DatabaseName, String), Txid>,
     /// The newest watermark of each destination that has been checked.
-    watermarks: BTreeMap<(DatabaseName, String), (Lineage, Txid)>,
+    watermarks: BTreeMap<(DatabaseName, String), Txid>,
+    /// The last txid of each database that the cluster has skipped to.
+    skipped: BTreeMap<DatabaseName, Txid>,
 }
 
 impl PositionWatch {
+    /// A watch of a cluster that follows others. If it `has_skew`, one of them has had wrong clocks.
+    pub(super) fn following(has_skew: bool) -> Self {
+        Self { state: Mutex::default(), times: TimesWatch::following(has_skew) }
+    }
+
     /// All observed positions of a database, in order.
     pub(super) fn of(&self, name: &DatabaseName) -> Vec<Position> {
         self.state.lock().positions.of(name).collect()
     }
 
     /// The checksums of all observed txids of a database.
-    pub(super) fn checksums(&self, name: &DatabaseName) -> BTreeMap<(Lineage, Txid), Checksum> {
-        self.of(name).iter().map(|position| ((position.lineage, position.txid), position.checksum)).collect()
+    pub(super) fn checksums(&self, name: &DatabaseName) -> BTreeMap<Txid, Checksum> {
+        self.of(name).iter().map(|position| (position.txid, position.checksum)).collect()
     }
 
     /// Records an observed position.
     pub(super) fn observe(&self, name: &DatabaseName, position: &Position, observer: &str) {
         if let Err(error) = self.state.lock().positions.observe(name, position, observer) {
-            world::current().violate("one checksum for each database, lineage and txid", error);
+            world::current().violate("one checksum for each database and txid", error);
         }
     }
 
@@ -84,35 +91,34 @@ impl PositionWatch {
                 let end = self.state.lock().read.get(&log).copied();
                 let read = world.within(it.machine, || {
                     let view = node.replica().database(&name)?;
-                    let lineage = Lineage(view.head.lineage);
-                    let end = end.filter(|end| end.lineage == lineage);
                     let after = end.map_or(Txid::NONE, |end| end.txid);
-                    let records = node.replica().segments(&name, lineage, after, TURN);
-                    Some((view, end, records))
+                    let records = node.replica().segments(&name, Incarnation(view.head.incarnation), after, TURN);
+                    Some((view, records))
                 });
-                let Some(Some((view, end, records))) = read else { continue };
+                let Some(Some((view, records))) = read else { continue };
                 let claimed = self.state.lock().claims.observe(&name, view.epoch, view.claimed_at);
                 if let Err(error) = claimed.and_then(|()| self.check_writers(&name, &records)) {
                     world.violate("one writer", format!("on node {}: {error}", index + 1));
+                }
+                if let Some(skip) = records.iter().rfind(|record| record.is_skip) {
+                    self.state.lock().skipped.insert(name.clone(), skip.last);
                 }
                 for progress in view.destinations.values() {
                     self.check_rises((index, life), &name, progress);
                     self.check_watermark(stage, retention, &name, progress);
                 }
-                self.times.take(stage, &name, &records, &format!("node {}", index + 1));
+                self.times.take(stage, (&name, &view), &records, &format!("node {}", index + 1));
                 let head = view.head;
                 let forgets = stage.configuration.has(FaultFamily::ShortHistory);
                 match self.take(&format!("node {}", index + 1), &name, end, &records, forgets) {
-                    Err(error) => world.violate("no gap or fork in a database's history", error),
+                    Err(error) => world.violate("a database's history is one chain", error),
                     Ok(None) => {}
                     Ok(Some(end)) => {
                         self.state.lock().read.insert(log, end);
                     }
                 }
                 if head.txid > 0 {
-                    let (txid, checksum) = (Txid(head.txid), Checksum(head.checksum));
-                    let head = Position { lineage: Lineage(head.lineage), txid, checksum };
-                    self.observe(&name, &head, &format!("the head of node {}", index + 1));
+                    self.observe(&name, &Position::from(&head), &format!("the head of node {}", index + 1));
                 }
             }
         }
@@ -125,7 +131,7 @@ impl PositionWatch {
 
     /// Checks that a node's watermark of a destination never decreases.
     fn check_rises(&self, (node, life): (usize, u32), name: &DatabaseName, progress: &DestinationProgress) {
-        let reached = (Lineage(progress.lineage), Txid(progress.watermark));
+        let reached = Txid(progress.watermark);
         let key = (node, life, name.clone(), progress.destination.clone());
         let before = self.state.lock().known.insert(key, reached);
         if let Some(before) = before.filter(|before| *before > reached) {
@@ -145,8 +151,8 @@ impl PositionWatch {
     ) {
         let mut buckets = stage.cluster.buckets().iter().enumerate();
         let Some((index, bucket)) = buckets.find(|(_, bucket)| bucket.name() == progress.destination) else { return };
-        let reached = (Lineage(progress.lineage), Txid(progress.watermark));
-        if stage.is_liar(index) || reached.1 == Txid::NONE {
+        let reached = Txid(progress.watermark);
+        if stage.is_liar(index) || reached == Txid::NONE {
             return;
         }
         let key = (name.clone(), progress.destination.clone());
@@ -154,10 +160,11 @@ impl PositionWatch {
             return;
         }
         self.state.lock().watermarks.insert(key, reached);
-        let floor = Txid(retention.floors(name, bucket.name(), reached.0).level_zero);
-        if reached.1 < floor {
+        let floor = Txid(retention.floors(name, bucket.name()).level_zero);
+        if reached < floor {
             return;
         }
+        let floor = floor.max(self.state.lock().skipped.get(name).copied().unwrap_or_default());
         let prefix = format!("{name}/");
         // If objects can rot, every object that ever existed counts, because later damage is not the node's fault.
         let names: Vec<String> = if stage.configuration.has(FaultFamily::RottingPlaces) {
@@ -170,9 +177,9 @@ impl PositionWatch {
         let violate = |property, error| {
             world::current().violate(property, format!("`{name}` at {}: {error}", bucket.name()));
         };
-        if let Err(error) = watermark::check(objects.iter().copied(), reached.0, reached.1) {
+        if let Err(error) = watermark::check(objects.iter().copied(), reached) {
             violate("a destination has everything up to its watermark", error);
-        } else if let Err(error) = watermark::check_history(objects, reached.0, floor, reached.1)
+        } else if let Err(error) = watermark::check_history(objects, floor, reached)
             && !has_excused_gap(stage)
         {
             violate("the log keeps what a destination lacks", error);
@@ -192,7 +199,6 @@ impl PositionWatch {
     ) -> Result<Option<chain::End>, String> {
         for record in records {
             let link = chain::Link {
-                lineage: record.lineage,
                 epoch: record.epoch,
                 first: record.first,
                 last: record.last,
@@ -201,7 +207,7 @@ impl PositionWatch {
             };
             end = end.filter(|end| !forgets || link.first <= end.txid.next());
             let next = chain::check(end.as_ref(), &link).map_err(|error| format!("`{name}` on {observer}: {error}"))?;
-            let position = Position { lineage: next.lineage, txid: next.txid, checksum: next.checksum };
+            let position = Position { txid: next.txid, checksum: next.checksum };
             self.observe(name, &position, observer);
             end = Some(next);
         }

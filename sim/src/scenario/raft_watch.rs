@@ -21,7 +21,7 @@ const LIMITS: Limits = Limits { log_bytes: 128 << 20, queued_bytes: 16 << 20, un
 /// Inspects all running nodes until dropped.
 pub(super) async fn watch(stage: Arc<Stage>) {
     let mut oracles = Oracles::new(LIMITS);
-    // Each database can be shipped by an agent and its rival.
+    // Each database can be shipped by two agents.
     let streams = 2 * stage.all_hosts().map(|host| host.application.sources().len()).sum::<usize>();
     let mut disks = Disks { failed: FailedWrites::default(), free_space: FreeSpace::new(streams as u32) };
     loop {

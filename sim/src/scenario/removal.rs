@@ -7,7 +7,7 @@ use seawall_destination::Deletion;
 use seawall_host::net::ChannelOptions;
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::Lineage;
+use seawall_proto::position::Incarnation;
 use seawall_proto::v1::RemoveDatabaseRequest;
 use seawall_proto::v1::cluster_client::ClusterClient;
 use seawall_proto::v1::remove_database_response::Outcome;
@@ -43,7 +43,7 @@ pub async fn remove(stage: &Stage) {
     stage.hosts.iter().for_each(|host| host.kill_agent());
     stage.foreign_host.kill_agent();
     finale::heals(stage).await;
-    let Some((lineage, others)) = known(stage, &name) else { return };
+    let Some((incarnation, others)) = known(stage, &name) else { return };
     stage.fault_counts.note("database-removed", || format!("`{name}`"));
     // The others are still a majority.
     let is_away = stage.cluster.nodes().len() > 2;
@@ -62,7 +62,7 @@ pub async fn remove(stage: &Stage) {
         stage.cluster.bring_up(leader);
     }
     stage.cluster.bring_up(away);
-    while let Some(left) = left(stage, &name, lineage) {
+    while let Some(left) = left(stage, &name, incarnation) {
         if Instant::now() > deadline {
             return world::current().violate(GONE, format!("`{name}` was removed, but {left}"));
         }
@@ -73,12 +73,12 @@ pub async fn remove(stage: &Stage) {
     }
 }
 
-/// The lineage of a database according to the leader, and the other databases.
-fn known(stage: &Stage, name: &DatabaseName) -> Option<(Lineage, Vec<DatabaseName>)> {
+/// The incarnation of a database according to the leader, and the other databases.
+fn known(stage: &Stage, name: &DatabaseName) -> Option<(Incarnation, Vec<DatabaseName>)> {
     let node = stage.cluster.nodes()[stage.cluster.leader()?].node()?;
-    let lineage = Lineage(node.replica().database(name)?.head.lineage);
+    let incarnation = Incarnation(node.replica().database(name)?.head.incarnation);
     let others = node.replica().databases().into_iter().filter(|other| other != name).collect();
-    Some((lineage, others))
+    Some((incarnation, others))
 }
 
 /// Asks the leader to remove the database at once. If it is already gone, that is fine, because an earlier answer may
@@ -106,19 +106,19 @@ async fn ask(stage: &Stage, name: &DatabaseName) -> Result<(), String> {
 }
 
 /// Describes what is left of a database, if anything.
-fn left(stage: &Stage, name: &DatabaseName, lineage: Lineage) -> Option<String> {
+fn left(stage: &Stage, name: &DatabaseName, incarnation: Incarnation) -> Option<String> {
     for (index, it) in stage.cluster.nodes().iter().enumerate() {
         let Some(node) = it.node() else { return Some(format!("node {} does not run", index + 1)) };
         if node.replica().database(name).is_some() {
             return Some(format!("node {} still knows it", index + 1));
         }
-        if node.images().get(name, lineage).is_some() {
+        if node.images().get(name, incarnation).is_some() {
             return Some(format!("node {} still has its image", index + 1));
         }
     }
     let keeps = stage.configuration.retention.deletion == Deletion::Never;
     let buckets = stage.cluster.buckets().iter().filter(|_| !keeps);
-    let mut buckets = buckets.map(|bucket| (bucket, bucket.objects_below(&format!("{name}/@{lineage}/")).len()));
+    let mut buckets = buckets.map(|bucket| (bucket, bucket.objects_below(&format!("{name}/@")).len()));
     buckets
         .find(|(_, count)| *count > 0)
         .map(|(bucket, count)| format!("{} still has {count} of its objects", bucket.name()))

@@ -1,20 +1,23 @@
 //! Checks the retention floors that the cluster decrees, and the deletions at destinations.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::object_name::ObjectName;
+use seawall_proto::position::Txid;
 use seawall_proto::v1::Floors;
 use seawall_replica::consensus::Replica;
 
-use crate::destination::Change;
-use crate::oracles::retention::{self, Raised, floor_of};
+use crate::destination::{Change, JournalEntry};
+use crate::fault_family::FaultFamily;
+use crate::oracles::retention::{self, Aged};
 use crate::stage::{Stage, due_databases};
 use crate::world;
 
-const LEVELS: [Level; 4] = [Level::Log, Level::One, Level::Two, Level::Snapshot];
+/// How far the time of a cluster with right clocks may be ahead.
+const CLOCK_ERROR: Duration = Duration::from_millis(500);
 
 /// The highest floors so far, and deletions that no floor explains yet.
 #[derive(Default)]
@@ -24,36 +27,27 @@ pub(super) struct RetentionWatch {
 
 #[derive(Default)]
 struct Watched {
-    floors: BTreeMap<(DatabaseName, String, Lineage), Floors>,
+    floors: BTreeMap<(DatabaseName, String), Floors>,
     /// How many entries of each destination's journal have been read.
     read: BTreeMap<usize, usize>,
+    /// Every segment that each destination has ever had of each database, and when it was stored.
+    stored: BTreeMap<(usize, DatabaseName), Vec<(ObjectName, Duration)>>,
     /// Damaged objects at each destination. A repair may replace them.
     damaged: BTreeMap<usize, Vec<String>>,
     unexplained: Vec<(DatabaseName, String, ObjectName)>,
 }
 
 impl RetentionWatch {
-    /// Starts with what happens from now on.
-    pub(super) fn from_now(stage: &Stage) -> Self {
-        let buckets = stage.cluster.buckets().iter().enumerate();
-        let read = buckets.map(|(index, bucket)| (index, bucket.journal().len())).collect();
-        Self { state: Mutex::new(Watched { read, ..Watched::default() }) }
-    }
-
     /// The highest floors that any node has known.
-    pub(super) fn floors(&self, name: &DatabaseName, bucket: &str, lineage: Lineage) -> Floors {
-        let key = (name.clone(), bucket.to_owned(), lineage);
+    pub(super) fn floors(&self, name: &DatabaseName, bucket: &str) -> Floors {
+        let key = (name.clone(), bucket.to_owned());
         self.state.lock().floors.get(&key).copied().unwrap_or_default()
     }
 
     /// Whether retention may have deleted a state at some destination. Nodes may read old states from any destination.
-    pub(super) fn has_expired(&self, stage: &Stage, name: &DatabaseName, position: &Position) -> bool {
+    pub(super) fn has_expired(&self, stage: &Stage, name: &DatabaseName, txid: Txid) -> bool {
         self.look(stage);
-        stage
-            .cluster
-            .buckets()
-            .iter()
-            .any(|bucket| position.txid.0 + 1 < self.floors(name, bucket.name(), position.lineage).level_zero)
+        stage.cluster.buckets().iter().any(|bucket| txid.0 + 1 < self.floors(name, bucket.name()).level_zero)
     }
 
     /// Checks the floors that each running node knows, and the journal of each destination.
@@ -61,81 +55,62 @@ impl RetentionWatch {
         let world = world::current();
         for it in stage.cluster.nodes() {
             let Some(node) = it.node() else { continue };
-            world.within(it.machine, || self.look_at(stage, node.replica()));
+            world.within(it.machine, || self.look_at(node.replica()));
         }
         self.read_journals(stage);
     }
 
-    fn look_at(&self, stage: &Stage, replica: &Replica) {
+    fn look_at(&self, replica: &Replica) {
         for name in due_databases(replica.databases()) {
             let Some(view) = replica.database(&name) else { continue };
-            for progress in view.destinations.values() {
-                for floors in &progress.floors {
-                    self.take(stage, replica, &name, &progress.destination, floors);
-                }
+            for progress in view.destinations.into_values() {
+                let (floors, mut state) = (progress.floors.unwrap_or_default(), self.state.lock());
+                let known = state.floors.entry((name.clone(), progress.destination)).or_default();
+                *known = Floors {
+                    level_zero: floors.level_zero.max(known.level_zero),
+                    level_one: floors.level_one.max(known.level_one),
+                    level_two: floors.level_two.max(known.level_two),
+                    snapshot: floors.snapshot.max(known.snapshot),
+                };
             }
         }
-    }
-
-    fn take(&self, stage: &Stage, replica: &Replica, name: &DatabaseName, bucket: &str, floors: &Floors) {
-        let lineage = Lineage(floors.lineage);
-        let known = self.floors(name, bucket, lineage);
-        for level in LEVELS {
-            let floor = floor_of(floors, level);
-            // The floor of a snapshot names the state itself. For the other levels, the last state that precedes the
-            // remaining objects is just below the floor.
-            let state = Txid(if level == Level::Snapshot { floor } else { floor.saturating_sub(1) });
-            let record = replica.segments(name, lineage, Txid(state.0.saturating_sub(1)), 1);
-            let Some(record) = record.into_iter().find(|record| record.last == state) else { continue };
-            let raised = Raised { level, committed_ms: record.commit_time_ms, decreed_ms: floors.decreed_ms };
-            if floor > floor_of(&known, level)
-                && let Err(error) = retention::check_age(&raised, &stage.configuration.retention)
-            {
-                let text = format!("`{name}` at {bucket}: {error}");
-                world::current().violate("recent history is not deleted at a destination", text);
-            }
-        }
-        let highest = Floors {
-            lineage: floors.lineage,
-            level_zero: floors.level_zero.max(known.level_zero),
-            level_one: floors.level_one.max(known.level_one),
-            level_two: floors.level_two.max(known.level_two),
-            snapshot: floors.snapshot.max(known.snapshot),
-            decreed_ms: floors.decreed_ms.max(known.decreed_ms),
-        };
-        self.state.lock().floors.insert((name.clone(), bucket.to_owned(), lineage), highest);
     }
 
     fn read_journals(&self, stage: &Stage) {
         let mut state = self.state.lock();
-        let Watched { floors, read, damaged, unexplained } = &mut *state;
+        let Watched { floors, read, stored, damaged, unexplained } = &mut *state;
+        let (kept, ahead) = (&stage.configuration.retention, clocks_ahead(stage));
         for (index, bucket) in stage.cluster.buckets().iter().enumerate() {
             let read = read.entry(index).or_default();
             let damaged = damaged.entry(index).or_default();
             let entries = bucket.journal_since(*read);
             *read += entries.len();
             for entry in entries {
+                let Some((name, object)) = segment_of(&entry.name) else { continue };
+                let stored = stored.entry((index, name.clone())).or_default();
                 match entry.change {
-                    Change::Created { .. } | Change::Replaced { .. } => damaged.retain(|name| *name != entry.name),
-                    Change::Corrupted { .. } => damaged.push(entry.name),
-                    Change::Deleted { .. } if damaged.contains(&entry.name) => {}
-                    Change::Deleted { .. } => {
-                        let Some((name, object)) = entry.name.split_once("/@") else { continue };
-                        if let (Ok(name), Ok(object)) = (name.parse(), format!("@{object}").parse()) {
-                            unexplained.push((name, bucket.name().to_owned(), object));
-                        }
+                    Change::Created { .. } | Change::Replaced { .. } => {
+                        damaged.retain(|name| *name != entry.name);
+                        stored.push((object, entry.at));
                     }
-                    Change::Forgotten { .. } => {}
+                    Change::Corrupted { .. } => damaged.push(entry.name),
+                    Change::Deleted { .. } if !damaged.contains(&entry.name) && is_by(stage, &entry) => {
+                        let all: Vec<Aged> = stored.iter().map(|(name, at)| (*name, entry.at + ahead - *at)).collect();
+                        if retention::may_be_left_behind(&object, &all, kept) {
+                            continue;
+                        }
+                        if let Err(error) = retention::check_age(&object, &all, kept) {
+                            let text = format!("`{name}` at {}: {error}", bucket.name());
+                            world::current().violate("recent history is not deleted at a destination", text);
+                        }
+                        unexplained.push((name, bucket.name().to_owned(), object));
+                    }
+                    Change::Deleted { .. } | Change::Forgotten { .. } => {}
                 }
             }
         }
-        let own = if unexplained.is_empty() { BTreeMap::new() } else { super::legacy::databases(stage) };
         unexplained.retain(|(name, bucket, object)| {
-            // Earlier lineages expire as a whole, which `Legacy` checks.
-            if own.get(name).is_some_and(|view| !view.is_own(object.lineage)) {
-                return false;
-            }
-            let floors = floors.get(&(name.clone(), bucket.clone(), object.lineage)).copied().unwrap_or_default();
+            let floors = floors.get(&(name.clone(), bucket.clone())).copied().unwrap_or_default();
             retention::check_deletion(object, &floors).is_err()
         });
     }
@@ -145,10 +120,29 @@ impl RetentionWatch {
         self.look(stage);
         let unexplained = self.state.lock().unexplained.first().cloned();
         let Some((name, bucket, object)) = unexplained else { return };
-        let floors = self.floors(&name, &bucket, object.lineage);
+        let floors = self.floors(&name, &bucket);
         if let Err(error) = retention::check_deletion(&object, &floors) {
             let text = format!("`{name}` at {bucket}: {error}");
             world::current().violate("only objects below a decreed floor are deleted", text);
         }
     }
+}
+
+/// The database and the segment that an object's `name` stands for.
+pub(super) fn segment_of(name: &str) -> Option<(DatabaseName, ObjectName)> {
+    let at = name.find("/@")?;
+    Some((name[..at].parse().ok()?, name[at + 1..].parse().ok()?))
+}
+
+/// Whether a node of `stage` has made this change.
+pub(super) fn is_by(stage: &Stage, entry: &JournalEntry) -> bool {
+    stage.cluster.nodes().iter().any(|node| node.machine == entry.by)
+}
+
+/// How far the cluster's time may have been ahead of the destinations' so far. Clocks may also run a tenth fast.
+fn clocks_ahead(stage: &Stage) -> Duration {
+    let world = world::current();
+    let jumped = stage.cluster.nodes().iter().map(|node| *world.wall_clock_moved(node.machine).end()).max();
+    let drifted = if stage.configuration.has(FaultFamily::Clocks) { world.time() / 5 } else { Duration::ZERO };
+    CLOCK_ERROR + drifted + Duration::from_millis(jumped.unwrap_or(0).unsigned_abs())
 }

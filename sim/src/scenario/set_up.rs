@@ -56,7 +56,8 @@ pub(super) fn set_up_again(
     let families = lost.configuration.families.intersection(&sizes).copied().collect();
     let configuration = Configuration { families, crowd: Vec::new(), ..lost.configuration.clone() };
     let cluster = Cluster::new(&configuration, lost.cluster.buckets().to_vec(), nodes);
-    put_up(&configuration, cluster, |number| application(&lost.hosts[number - 1]))
+    let stage = put_up(&configuration, cluster, |number| application(&lost.hosts[number - 1]))?;
+    Ok(with_liar_of(lost, stage))
 }
 
 /// Sets up other hosts for the cluster of `stage`, with copies of its databases.
@@ -64,10 +65,19 @@ pub(super) fn set_up_again(
 /// # Errors
 /// If a database cannot be copied.
 pub(super) fn set_up_other_hosts(stage: &Stage, directory: &TemporaryDirectory) -> anyhow::Result<Arc<Stage>> {
-    put_up(&stage.configuration, stage.cluster.clone(), |number| {
+    let other = put_up(&stage.configuration, stage.cluster.clone(), |number| {
         let machine = world::current().add_machine("other-application");
         Ok(Arc::new(stage.hosts[number - 1].application.copy(machine, directory)?))
-    })
+    })?;
+    Ok(with_liar_of(stage, other))
+}
+
+/// The history goes on at the same destinations, with whatever one of them has lost of it.
+fn with_liar_of(earlier: &Stage, stage: Arc<Stage>) -> Arc<Stage> {
+    (0..earlier.cluster.buckets().len())
+        .filter(|index| earlier.is_liar(*index))
+        .for_each(|index| stage.set_liar(index));
+    stage
 }
 
 fn put_up(

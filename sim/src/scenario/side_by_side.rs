@@ -1,33 +1,34 @@
-//! Two clusters that follow a lost one at the same time. Both have its databases and use its destinations.
+//! Two clusters that follow a lost one at the same time. Both have its databases and use its destinations. In the end,
+//! an operator chooses the second.
 
-use std::collections::BTreeSet;
-use std::io;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::channel::oneshot;
+use seawall_history::GenerationId;
 use seawall_host::time;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::Lineage;
-use seawall_server::restore::When;
+use seawall_proto::position::{Position, Txid};
+use seawall_server::restore::{DestinationSource, MultiSource, RestoreSource, When};
 
+use super::advice;
 use super::finale::{self, Origin};
 use super::legacy::{self, Legacy};
+use super::retention_watch::{RetentionWatch, is_by, segment_of};
 use super::set_up::set_up_again;
+use super::succession::{is_followed, lose};
 use crate::application::copying::Copying;
 use crate::application::directory::TemporaryDirectory;
-use crate::application::source::Source;
-use crate::oracles::own_lineages;
+use crate::destination::Change;
+use crate::oracles::one_history;
 use crate::random::Stream;
 use crate::stage::Stage;
-use crate::world::{self, Machine};
+use crate::world;
 
-/// After this time, a cluster has recorded at the destinations that it has started.
-const KNOWN: Duration = Duration::from_secs(1);
-/// Each cluster reports the other within this time, which is enough for several verifications.
-const NOTICED: Duration = Duration::from_secs(120);
+/// How long to wait for a receipt: enough for a destination to be tried again, and to be given back.
+const PATIENCE: Duration = Duration::from_secs(15);
 
-const ONE_WRITER: &str = "only one cluster gets receipts for a database";
+const ONE_WRITER: &str = "one cluster gets the receipts of a destination";
 
 /// A second cluster that continues the first one instead of the lost one.
 #[derive(Clone, Copy, Debug)]
@@ -44,109 +45,187 @@ pub(super) enum Outset {
     Alongside,
     /// With such old files, while the destinations are away. The first cluster commits nothing after that.
     DestinationsAway(Copying),
-    /// The same with old duplicates, at destinations where the first cluster's objects only appear later.
-    ParentLate,
+    /// With old files, while only the first destination is there. That has missed the last commits of the first
+    /// cluster, which is gone.
+    Apart,
 }
 
 impl Outset {
-    pub(super) const ALL: [Self; 4] = [
+    pub(super) const ALL: [Self; 5] = [
         Self::Alongside,
         Self::DestinationsAway(Copying::Duplicate),
         Self::DestinationsAway(Copying::Restored),
-        Self::ParentLate,
+        Self::Apart,
+        Self::Apart,
     ];
 }
 
+/// Which of the two clusters has had a receipt for commits of its own, by database and index of the destination.
+type Holders = BTreeMap<(DatabaseName, usize), usize>;
+
+/// The newest state of each database in a cluster, and the generation that committed it.
+type Heads = BTreeMap<DatabaseName, (GenerationId, Position)>;
+
 /// Plays both clusters, from the loss of the previous one to the final comparison.
-pub(super) async fn live(
-    lost: Arc<Stage>,
-    mut legacy: Legacy,
-    directory: Arc<TemporaryDirectory>,
-    offshoot: Option<Offshoot>,
-) {
-    let seen: Vec<usize> = lost.cluster.buckets().iter().map(|bucket| bucket.journal().len()).collect();
-    let both = match begin(&lost, &directory, offshoot).await {
-        Ok(both) => both,
+pub(super) async fn live(lost: &Stage, legacy: &Legacy, directory: &TemporaryDirectory, offshoot: Option<Offshoot>) {
+    let (both, mut holders, early) = match begin(lost, directory, offshoot).await {
+        Ok(begun) => begun,
         Err(error) => return world::current().violate("the simulator can begin two clusters", error.to_string()),
     };
-    let outset = offshoot.map_or(Outset::Alongside, |it| it.outset);
-    let busy = if outset == Outset::Alongside { &both[..] } else { &both[1..] };
-    for stage in busy {
-        finale::heals(stage).await;
+    let is_alongside = offshoot.is_none_or(|it| it.outset == Outset::Alongside);
+    let busy = || both.iter().enumerate().skip(usize::from(!is_alongside));
+    for (_, stage) in busy() {
+        advice::follow_for_claims(stage).await;
         finale::acknowledges_a_fresh_write(stage).await;
     }
-    if outset == Outset::ParentLate {
-        finale::takes_a_fresh_write(&both[1]).await;
+    if !is_alongside {
+        ask_for_receipts(&both[1], 1, &mut holders).await;
     }
     lost.cluster.buckets().iter().for_each(|bucket| bucket.heal());
-    time::sleep(KNOWN).await;
     for host in both.iter().flat_map(|stage| &stage.hosts) {
         host.application.stop().await;
     }
-    // These now continue after the other has started, even if that one has not uploaded anything yet.
-    // Either may still take over in the first round. After that, the records have settled who has each database.
-    let mut promised = BTreeSet::new();
-    for round in 0..2 {
-        promised.clear();
-        for stage in busy {
+    for _ in 0..2 {
+        for (number, stage) in busy() {
             finale::acknowledges_a_fresh_write(stage).await;
-            for name in promised_by(stage).await {
-                if !promised.insert(name.clone()) && round > 0 {
-                    world::current().violate(ONE_WRITER, format!("both clusters get receipts for `{name}`"));
-                }
-            }
+            ask_for_receipts(stage, number, &mut holders).await;
         }
     }
-    for stage in &both {
-        legacy.is_left_alone(stage, &seen).await;
-        legacy.take(stage);
+    let heads = [if is_alongside { heads(&both[0]) } else { early }, heads(&both[1])];
+    holders_have_the_newest(&both, &mut holders, &heads).await;
+    for (number, stage) in busy() {
+        has_noticed(stage, number, &holders);
     }
-    legacy.forget_unstarted(&lost);
-    legacy.is_there(&lost).await;
-    let mut forked = Vec::new();
-    for host in &lost.hosts {
-        for source in host.application.sources() {
-            let lineage = |stage: &Arc<Stage>| Some(Lineage(legacy::databases(stage).get(source.name())?.head.lineage));
-            if let [Some(first), Some(second)] = both.each_ref().map(lineage)
-                && [first, second].iter().all(|it| legacy.is_whole(&lost, source.name(), *it))
-            {
-                is_forked(&lost, source, [first, second]).await;
-                forked.push(source.name());
-            }
-        }
-    }
+
+    lose(&both[0]);
+    advice::follow_for_uploads(&both[1]).await;
+    finale::takes_a_fresh_write(&both[1]).await;
+    finale::destinations_give_back(&both[1]).await;
+    uploads_can_be_restored(&both[0], &heads[0]).await;
+    legacy.is_there(lost).await;
     for stage in &both {
-        finale::within(NOTICED, || forked.iter().try_for_each(|name| has_noticed(stage, name))).await;
+        legacy::only_the_owner_deletes(stage);
+        RetentionWatch::default().look(stage);
     }
 }
 
-/// Has a cluster upload all that it may. Returns the databases for which it then has the receipts of all destinations.
-async fn promised_by(stage: &Stage) -> Vec<DatabaseName> {
-    let leader = || stage.cluster.leader().map(|index| &stage.cluster.nodes()[index]);
-    let Some(leader) = finale::within(NOTICED, || leader().ok_or("no node leads".to_owned())).await else {
-        return Vec::new();
-    };
-    let Some(node) = leader.node() else { return Vec::new() };
-    let (answer, answered) = oneshot::channel();
-    world::current().spawn_on(leader.machine, async move {
-        let behind = node.upload_everything(NOTICED).await;
-        let _ = answer.send(node.replica().databases().into_iter().filter(|name| !behind.contains(name)).collect());
-    });
-    answered.await.unwrap_or_default()
+fn heads(stage: &Stage) -> Heads {
+    let views = legacy::databases(stage).into_iter();
+    views.map(|(name, view)| (name, (view.state().generation(), Position::from(&view.head)))).collect()
+}
+
+/// Asks each honest destination for a receipt for each database of the cluster with this `number`. Its last commits are
+/// in no state of the other cluster, so both cannot have one.
+async fn ask_for_receipts(stage: &Stage, number: usize, holders: &mut Holders) {
+    let mut asking = Vec::new();
+    for (host, source) in stage.sources() {
+        asking.extend(stage.honest_buckets().map(|(index, bucket)| async move {
+            let (handle, names) = (host.handle(source.name())?, [bucket.name().to_owned()]);
+            time::timeout(PATIENCE, handle.sync_to(&names)).await.ok()?.ok().map(|_| (source.name().clone(), index))
+        }));
+    }
+    for (name, index) in futures::future::join_all(asking).await.into_iter().flatten() {
+        if *holders.entry((name.clone(), index)).or_insert(number) != number {
+            world::current()
+                .violate(ONE_WRITER, format!("both have receipts for `{name}` at destination {}", index + 1));
+        }
+    }
+}
+
+/// Each destination restores the state that has its receipts. All of them together do so only if they agree. If they do not,
+/// neither cluster gets any more receipts: the one whose state a destination has is added to `holders` then.
+async fn holders_have_the_newest(both: &[Arc<Stage>; 2], holders: &mut Holders, heads: &[Heads; 2]) {
+    let (world, stage) = (world::current(), &both[0]);
+    for (_, source) in stage.sources() {
+        let (name, mut has_some) = (source.name().clone(), [false; 2]);
+        let has_receipts = holders.keys().any(|(database, _)| *database == name);
+        let states = heads.each_ref().map(|heads| heads.get(&name).copied().unwrap_or_default().1);
+        for (index, bucket) in stage.honest_buckets() {
+            let given = stage.operator.restore(Origin::Bucket(index).source(stage, source), When::Newest, None).await;
+            let given = given.map(|given| given.position);
+            let found = states.iter().position(|state| given.as_ref().is_ok_and(|given| given == state));
+            let holder = *holders.entry((name.clone(), index)).or_insert(found.unwrap_or(0));
+            if found != Some(holder) {
+                let text = format!(
+                    "`{name}` is {given:?} at {}, but cluster {} has {}",
+                    bucket.name(),
+                    holder + 1,
+                    states[holder]
+                );
+                return world.violate("what has a receipt stays in the newest state", text);
+            }
+            has_some[holder] = true;
+        }
+        let are_all_honest = stage.honest_buckets().count() == stage.cluster.buckets().len();
+        if !has_receipts && are_all_honest && has_some != [true; 2] {
+            world.violate(ONE_WRITER, format!("neither has a receipt for `{name}`"));
+        }
+        if has_some == [true; 2] {
+            stage.fault_counts.note("destinations-diverged", || format!("`{name}`"));
+            let generations = heads.each_ref().map(|heads| heads.get(&name).copied().unwrap_or_default().0);
+            let buckets: Vec<_> = stage.honest_buckets().map(|(_, bucket)| bucket.clone()).collect();
+            let all = move || -> Arc<dyn RestoreSource> {
+                let each =
+                    buckets.iter().map(|it| Box::new(DestinationSource::new(it.destination(), name.clone())) as _);
+                Arc::new(MultiSource::new(each.collect()))
+            };
+            let given = stage.operator.restore(all, When::Newest, None).await;
+            let answer = given.map(|given| given.position).map_err(|error| error.to_string());
+            if let Err(error) = one_history::check_diverged(&answer, generations) {
+                world.violate("destinations that have diverged are reported", format!("`{}`: {error}", source.name()));
+            }
+        }
+    }
+}
+
+/// Checks that the cluster with this `number` reports each database that it cannot upload.
+fn has_noticed(stage: &Stage, number: usize, holders: &Holders) {
+    let leader = stage.cluster.leader().and_then(|index| stage.cluster.nodes()[index].node());
+    for ((name, _), _) in holders.iter().filter(|(_, holder)| **holder != number) {
+        if leader.as_ref().is_some_and(|leader| leader.upload_error(name).is_none()) {
+            let text = format!("cluster {} says nothing about `{name}`", number + 1);
+            world::current().violate("a cluster reports that another one has its database", text);
+        }
+    }
+}
+
+/// The last state that the cluster of `stage` has uploaded to each destination can be restored by its generation, even if
+/// it was left behind.
+async fn uploads_can_be_restored(stage: &Stage, heads: &Heads) {
+    for (_, source) in stage.sources() {
+        for (index, bucket) in stage.honest_buckets() {
+            // What was left behind builds on single transactions, which may expire before it does.
+            if legacy::has_expired(bucket, source.name(), Txid::NONE) {
+                continue;
+            }
+            let journal = bucket.journal().into_iter().filter(|entry| is_by(stage, entry));
+            let uploads = journal.filter(|entry| matches!(entry.change, Change::Created { .. }));
+            let segments =
+                uploads.filter_map(|entry| segment_of(&entry.name)).filter(|(name, _)| name == source.name());
+            let last = segments.map(|(_, segment)| segment.position()).max_by_key(|state| state.txid);
+            // If a destination lacks some of the generation, the second cluster may have used the same txids there.
+            if let Some((last, (generation, _))) =
+                last.zip(heads.get(source.name())).filter(|(last, head)| *last == head.1)
+            {
+                legacy::gives_back(stage, source, index, Some(*generation), last).await;
+            }
+        }
+    }
 }
 
 /// Starts both clusters. The second has copies of the databases, from before the loss or from the first cluster's time.
+/// Also returns the receipts and the states that the first has while it is alone, if it commits nothing afterwards.
 async fn begin(
     lost: &Stage,
     directory: &TemporaryDirectory,
     offshoot: Option<Offshoot>,
-) -> anyhow::Result<[Arc<Stage>; 2]> {
+) -> anyhow::Result<([Arc<Stage>; 2], Holders, Heads)> {
     let world = world::current();
     let pause = || world.draw(Stream::Faults, |random| random.duration(Duration::ZERO..Duration::from_secs(5)));
     let first = set_up_again(lost, "node", |host| Ok(host.application.clone()))?;
     if offshoot.is_some() {
         start(&first, pause()).await;
-        finale::heals(&first).await;
+        is_followed(&first).await;
         for host in &first.hosts {
             host.application.stop().await;
         }
@@ -154,31 +233,39 @@ async fn begin(
     }
     let second = set_up_again(lost, "other-node", |host| {
         let copy = host.application.copy(world.add_machine("other-application"), directory)?;
-        if let Some(offshoot) = offshoot {
-            let mut pairs = host.application.sources().iter().zip(copy.sources());
-            pairs.try_for_each(|(from, to)| copy_note(from, to, offshoot.outset))?;
-        }
+        let copying = match offshoot.map(|it| it.outset) {
+            Some(Outset::DestinationsAway(copying)) => copying,
+            _ => Copying::AfterStop,
+        };
+        let mut pairs = host.application.sources().iter().zip(copy.sources());
+        pairs.try_for_each(|(from, to)| copying.note(from.path(), to.path()))?;
         Ok(Arc::new(copy))
     })?;
-    match offshoot {
-        Some(Offshoot { ahead, outset }) => {
-            second.cluster.nodes().iter().for_each(|node| world.jump_clock(node.machine, true, ahead));
-            if outset != Outset::Alongside {
-                finale::takes_a_fresh_write(&first).await;
+    let (mut holders, mut early) = (Holders::new(), Heads::new());
+    if let Some(Offshoot { ahead, outset }) = offshoot {
+        second.cluster.nodes().iter().for_each(|node| world.jump_clock(node.machine, true, ahead));
+        let set_away = |is_away: &dyn Fn(usize) -> bool| {
+            let buckets = lost.cluster.buckets().iter().enumerate();
+            buckets.for_each(|(index, bucket)| bucket.change_faults(|faults| faults.gone = is_away(index)));
+        };
+        if outset == Outset::Alongside {
+            first.hosts.iter().for_each(|host| host.start_application());
+        } else {
+            let is_apart = outset == Outset::Apart;
+            set_away(&|index| is_apart && index == 0);
+            finale::acknowledges_a_fresh_write(&first).await;
+            ask_for_receipts(&first, 0, &mut holders).await;
+            early = heads(&first);
+            if is_apart {
+                lose(&first);
             }
-            let buckets = lost.cluster.buckets().iter();
-            match outset {
-                Outset::Alongside => first.hosts.iter().for_each(|host| host.start_application()),
-                Outset::DestinationsAway(_) => buckets.for_each(|it| it.change_faults(|faults| faults.gone = true)),
-                Outset::ParentLate => {
-                    buckets.for_each(|it| it.change_faults(|faults| faults.hidden = hidden_from(&second, &first)));
-                }
-            }
+            set_away(&|index| !is_apart || index > 0);
         }
-        None => start(&first, pause()).await,
+    } else {
+        start(&first, pause()).await;
     }
     start(&second, pause()).await;
-    Ok([first, second])
+    Ok(([first, second], holders, early))
 }
 
 /// Starts a cluster with its applications and agents, and lets them run for a `pause`.
@@ -189,49 +276,4 @@ async fn start(stage: &Stage, pause: Duration) {
         host.start_agent(false);
     }
     time::sleep(pause).await;
-}
-
-/// The prefixes of the lineages of `owner`, for each node of `viewer`.
-fn hidden_from(viewer: &Stage, owner: &Stage) -> Vec<(Machine, String)> {
-    let prefixes =
-        legacy::databases(owner).into_iter().map(|(name, view)| format!("{name}/@{}/", Lineage(view.head.lineage)));
-    prefixes.flat_map(|prefix| viewer.cluster.nodes().iter().map(move |node| (node.machine, prefix.clone()))).collect()
-}
-
-/// Gives a copy the note that it has at this `outset`, if its original has one.
-fn copy_note(original: &Source, copy: &Source, outset: Outset) -> io::Result<()> {
-    let copying = match outset {
-        Outset::Alongside => Copying::Unnumbered,
-        Outset::DestinationsAway(copying) => copying,
-        Outset::ParentLate => Copying::Duplicate,
-    };
-    copying.note(original.path(), copy.path())
-}
-
-/// Checks that a cluster reports the other one, at every destination.
-fn has_noticed(stage: &Stage, name: &DatabaseName) -> Result<(), String> {
-    let leader = stage.cluster.leader().and_then(|index| stage.cluster.nodes()[index].node()).ok_or("no node leads")?;
-    let view = leader.replica().database(name).ok_or("a database has disappeared")?;
-    if leader.upload_error(name).is_some_and(|error| error.contains("took over")) {
-        return Ok(());
-    }
-    for bucket in stage.cluster.buckets() {
-        if !view.verifications.get(bucket.name()).is_some_and(|said| said.text.contains("another cluster")) {
-            return Err(format!("a cluster has not noticed that another one uploads `{name}` to {}", bucket.name()));
-        }
-    }
-    Ok(())
-}
-
-/// Checks that every destination reports two histories for a database.
-async fn is_forked(stage: &Stage, source: &Source, both: [Lineage; 2]) {
-    for (index, bucket) in stage.cluster.buckets().iter().enumerate() {
-        let make = Origin::Bucket(index).source(stage, source);
-        let given = stage.operator.restore(make, When::Newest, None).await;
-        let answer = given.map(|given| given.position).map_err(|error| error.to_string());
-        if let Err(error) = own_lineages::check_fork(&answer, both) {
-            let text = format!("`{}` at {}: {error}", source.name(), bucket.name());
-            world::current().violate("a fork at a destination is always reported", text);
-        }
-    }
 }

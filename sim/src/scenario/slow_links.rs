@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{Either, select};
 use seawall_host::time;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 
 use super::finale::{self, Expect, Origin};
 use super::lost_leader;
@@ -205,7 +205,7 @@ impl<'s> Play<'s> {
         let head = leader.replica().database(name).ok_or("the leader does not know the database")?.head;
         let node = nodes[node].node().ok_or("the node does not run")?;
         let is_folded = || {
-            let image = node.images().get(name, Lineage(head.lineage));
+            let image = node.images().get(name, Incarnation(head.incarnation));
             image.is_some_and(|image| image.status().position.txid >= Txid(head.txid))
         };
         let folding = async {

@@ -5,14 +5,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prost::Message;
 use seawall_agent::DatabaseConfig;
 use seawall_host::task::spawn_owned;
 use seawall_host::{local, time};
 use seawall_proto::FILE_NOTE;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::v1::FileNote;
+use seawall_proto::object_name::GENERATIONS;
 
+use super::advice;
 use super::conclusion;
 use super::finale;
 use super::health_watch::HealthWatch;
@@ -51,7 +51,7 @@ pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
         return;
     }
     let mut stage = first.clone();
-    let mut legacy = Legacy::new(&first);
+    let mut legacy = Legacy::default();
     let (followers, side_by_side) =
         world::current().draw(Stream::Faults, |random| (random.range(1..4), random.chance(SIDE_BY_SIDE)));
     let mut from_last_loss = None;
@@ -97,7 +97,7 @@ pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
             if let Some(Offshoot { ahead, outset }) = offshoot {
                 first.fault_counts.note("offshoot-with-clocks-ahead", || format!("by {ahead:?}, {outset:?}"));
             }
-            return side_by_side::live(stage, legacy, directory, offshoot).await;
+            return side_by_side::live(&stage, &legacy, &directory, offshoot).await;
         }
         stage = match set_up_again(&stage, "node", |host| Ok(host.application.clone())) {
             Ok(next) => next,
@@ -113,16 +113,14 @@ pub async fn succeed(first: Arc<Stage>, directory: Arc<TemporaryDirectory>) {
 }
 
 /// Sometimes moves a database: another host keeps the file that the cluster has followed so far, and the application
-/// goes on with a new one, which `keeps_number` if `cp -a` made it. Returns the application's host, whose agent is
+/// goes on with a new one, which `keeps_note` if `cp -a` made it. Returns the application's host, whose agent is
 /// stopped, and the old file.
-fn leave_a_copy_behind(stage: &Stage, keeps_number: bool) -> Option<(&Host, DatabaseConfig)> {
+fn leave_a_copy_behind(stage: &Stage, keeps_note: bool) -> Option<(&Host, DatabaseConfig)> {
     let (host, source) = any_source(stage)?;
-    let note = FileNote::from_attribute(local::attribute(source.path(), FILE_NOTE));
     host.kill_agent();
-    host.kill_rival();
-    let old = copy_of(stage, host, source, Copying::LeftBehind)?;
-    let note = FileNote { copy: if keeps_number { note.copy } else { 0 }, ..note };
-    let noted = local::set_attribute(source.path(), FILE_NOTE, &note.encode_to_vec());
+    host.kill_second_agent();
+    let old = copy_of(stage, host, source, Copying::Snapshot)?;
+    let noted = if keeps_note { Ok(()) } else { local::set_attribute(source.path(), FILE_NOTE, &[]) };
     must_work(noted).map(|()| (host, old))
 }
 
@@ -146,7 +144,7 @@ fn copy_of(stage: &Stage, host: &Host, source: &Source, copying: Copying) -> Opt
     stage.foreign_host.kill_agent();
     let path = must_work(host.application.copy_elsewhere(source).map_err(io::Error::other))?;
     must_work(copying.note(source.path(), &path))?;
-    Some(DatabaseConfig { path, name: source.name().clone(), take_over: false, new_lineage: false })
+    Some(DatabaseConfig { path, name: source.name().clone(), take_over: false })
 }
 
 fn must_work<T>(outcome: io::Result<T>) -> Option<T> {
@@ -158,7 +156,7 @@ pub(super) fn lose(stage: &Stage) {
     (0..stage.cluster.nodes().len()).for_each(|index| stage.cluster.dismantle(index));
     for host in stage.all_hosts() {
         host.kill_agent();
-        host.kill_rival();
+        host.kill_second_agent();
     }
     // No destination knows of a copy that was never followed.
     stage.foreign_host.kill_agent();
@@ -175,18 +173,15 @@ async fn live(stage: Arc<Stage>, legacy: &Legacy, old_copy: Option<DatabaseConfi
     stage.hosts.iter().for_each(|host| host.start_application());
     time::sleep(alone).await;
     // By now, pending requests have arrived, except for uploads that were abandoned long ago.
-    let watch = Arc::new(PositionWatch::default());
-    let retention = Arc::new(RetentionWatch::from_now(&stage));
-    let seen: Vec<usize> = stage.cluster.buckets().iter().map(|bucket| bucket.journal().len()).collect();
+    stage.cluster.nodes().iter().for_each(|node| world.jump_clock(node.machine, false, behind));
+    let watch = Arc::new(PositionWatch::following(legacy.has_skew(&stage)));
+    let retention = Arc::new(RetentionWatch::default());
     let supervisor = spawn_owned(stage.cluster.clone().supervise());
     let watching = vec![
         spawn_owned(positions::watch(stage.clone(), watch.clone(), retention.clone())),
         spawn_owned(HealthWatch::new(&stage).run()),
     ];
-    for (index, node) in stage.cluster.nodes().iter().enumerate() {
-        world.jump_clock(node.machine, false, behind);
-        stage.cluster.launch(index);
-    }
+    (0..stage.cluster.nodes().len()).for_each(|index| stage.cluster.launch(index));
     if let Some(copy) = old_copy {
         let name = copy.name.clone();
         stage.ship_elsewhere(copy);
@@ -196,10 +191,24 @@ async fn live(stage: Arc<Stage>, legacy: &Legacy, old_copy: Option<DatabaseConfi
         }
     }
     stage.hosts.iter().for_each(|host| host.start_agent(false));
+    is_followed(&stage).await;
     time::sleep(life).await;
     conclusion::holds(stage.clone(), watching, watch, retention).await;
-    legacy.is_left_alone(&stage, &seen).await;
+    legacy.is_there(&stage).await;
+    legacy.expires(&stage).await;
     drop(supervisor);
+}
+
+/// Waits until a new cluster follows the files that continue the one before it. That needs no operator, unless a
+/// destination has lost the records that say whose objects it has.
+pub(super) async fn is_followed(stage: &Stage) {
+    let has_lost_records = stage.sources().any(|(_, source)| {
+        stage.cluster.buckets().iter().any(|bucket| bucket.has_damaged(&format!("{}/{GENERATIONS}", source.name())))
+    });
+    if advice::follow_for_claims(stage).await && !has_lost_records {
+        let text = "a new cluster refused a file that continues the one before it".to_owned();
+        world::current().violate("the writer's own file, or a restored one, goes on without an operator", text);
+    }
 }
 
 /// Starts the agents, kills them as soon as the database `name` is claimed, and leaves the cluster to the old copy.

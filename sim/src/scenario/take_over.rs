@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use seawall_agent::ClaimOptions;
 use seawall_destination::Retention;
 use seawall_host::task::{OwnedTask, spawn_owned};
 use seawall_host::{disk, local, time};
@@ -15,20 +16,19 @@ use seawall_proto::FILE_NOTE;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::GENERATIONS;
-use seawall_proto::position::Position;
 use seawall_server::config::DiskConfig;
 use seawall_server::fanout::{FanoutOptions, Inherited, Successor};
 use seawall_server::node::NodeSizes;
 use seawall_server::restore::{
-    DestinationSource, MultiSource, Outcome, RestoreOptions, RestoreSource, Silent, restore,
+    DestinationSource, MultiSource, Outcome, RestoreOptions, RestoreSource, Restored, Silent, restore,
 };
 use tokio::sync::oneshot;
 
-use super::finale::{self, Expect, Origin};
+use super::finale;
 use super::health_watch::{self, HealthWatch};
-use super::positions::PositionWatch;
+use super::legacy;
 use super::set_up::{set_up, set_up_again};
-use super::succession::lose;
+use super::succession::{is_followed, lose};
 use crate::application::directory::TemporaryDirectory;
 use crate::application::source::Source;
 use crate::destination::Bucket;
@@ -82,7 +82,13 @@ pub async fn take_over(last: &Stage, directory: &TemporaryDirectory) {
     for host in &last.hosts {
         host.application.kill().await;
     }
-    let mut machine = match set_up(&configuration(&last.configuration), directory) {
+    let mut configuration = configuration(&last.configuration);
+    let may_lose_records = world.draw(Stream::Faults, |random| random.chance(RECORDS_LOST));
+    if may_lose_records {
+        // Without records, nothing shows that one destination has an earlier state of another. A restore refuses then.
+        configuration.windows.truncate(1);
+    }
+    let mut machine = match set_up(&configuration, directory) {
         Ok(first) => first,
         Err(error) => return world.violate(BEGINS, error.to_string()),
     };
@@ -91,18 +97,17 @@ pub async fn take_over(last: &Stage, directory: &TemporaryDirectory) {
     }
     last.fault_counts.note("machines-take-over", || format!("{successors} times"));
     machine.cluster.launch(0);
-    begin(&machine);
+    begin(&machine, ClaimOptions::default()).await;
     finale::heals(&machine).await;
     finale::takes_a_fresh_write(&machine).await;
     let mut inherited = Inheritance::new();
     for number in 0..successors {
-        let (has_console, loses_records) =
-            world.draw(Stream::Faults, |random| (random.chance(CONSOLE), random.chance(RECORDS_LOST)));
+        let has_console = world.draw(Stream::Faults, |random| random.chance(CONSOLE));
         if has_console && let Err(error) = open_console(&machine, number, directory).await {
             return world.violate(GOES_ON, error);
         }
         // Until a machine has started, only its record says that it has taken over.
-        let loses_records = loses_records && (number == 0 || has_console);
+        let loses_records = may_lose_records && (number == 0 || has_console);
         (machine, inherited) = match replace(&machine, &inherited, (number + 2, loses_records), directory).await {
             Ok(next) => next,
             Err(error) => return world.violate(GOES_ON, error),
@@ -112,13 +117,13 @@ pub async fn take_over(last: &Stage, directory: &TemporaryDirectory) {
         host.application.stop().await;
     }
     finale::takes_a_fresh_write(&machine).await;
-    gives_back(&machine).await;
+    finale::destinations_give_back(&machine).await;
     health_watch::turns_green(&machine).await;
 }
 
 /// A single machine without faults. Everything else is as in the run before.
 fn configuration(last: &Configuration) -> Configuration {
-    let fanout = FanoutOptions { place: 1, ..last.sizes.fanout.clone() };
+    let fanout = FanoutOptions { is_single_machine: true, ..last.sizes.fanout.clone() };
     Configuration {
         sizes: NodeSizes { fanout, ..last.sizes.clone() },
         nodes: 1,
@@ -139,11 +144,11 @@ fn keeps_notes(stage: &Stage) -> bool {
     sources.all(|source| local::set_attribute(source.path(), FILE_NOTE, &[]).is_ok())
 }
 
-fn begin(stage: &Stage) {
-    for host in &stage.hosts {
-        host.start_application();
-        host.start_agent(true);
-    }
+/// Starts the agent, and the application once all files are claimed.
+async fn begin(stage: &Stage, claims: ClaimOptions) {
+    stage.hosts.iter().for_each(|host| host.start_agent_with(claims.clone()));
+    is_followed(stage).await;
+    stage.hosts.iter().for_each(|host| host.start_application());
 }
 
 /// Another machine takes over from `old`, which `began_with` these states and is gone in the end. Returns the new one.
@@ -180,13 +185,15 @@ async fn replace(
         old.fault_counts.note("records-lost", String::new);
         old.cluster.buckets().iter().for_each(|bucket| bucket.expire(GENERATIONS));
     }
-    let mut inherited = Vec::new();
+    let (mut inherited, mut claims) = (Vec::new(), ClaimOptions::default());
     for (before, after) in old.hosts.iter().zip(&new.hosts) {
         for (source, replacement) in before.application.sources().iter().zip(after.application.sources()) {
-            inherited.push((source.clone(), inherit(&new, replacement).await?));
+            let Restored { position, note, .. } = inherit(&new, replacement).await?;
+            inherited.push((source.clone(), position.checksum));
+            claims.restored.insert(source.name().clone(), note);
         }
     }
-    begin(&new);
+    begin(&new, claims).await;
     if fate == Fate::Hangs {
         world.resume(node);
     }
@@ -208,6 +215,7 @@ async fn replace(
             world.violate(KEPT, format!("`{}`, {fate:?}: {error}", source.name()));
         }
     }
+    legacy::only_the_owner_deletes(old);
     leave(old).await;
     Ok((new, inherited))
 }
@@ -277,8 +285,8 @@ async fn ask(host: Arc<Host>, source: Arc<Source>, buckets: Vec<String>, receipt
     }
 }
 
-/// Restores a database to where its application looks for it, as `seawall run` does; answers the state.
-async fn inherit(stage: &Stage, replacement: &Source) -> Result<Checksum, String> {
+/// Restores a database to where its application looks for it, as `seawall run` does; answers what was restored.
+async fn inherit(stage: &Stage, replacement: &Source) -> Result<Restored, String> {
     let (world, node) = (world::current(), &stage.cluster.nodes()[0]);
     let successor = node.node().ok_or("the node does not run")?.successor();
     let (buckets, name, path) =
@@ -288,13 +296,14 @@ async fn inherit(stage: &Stage, replacement: &Source) -> Result<Checksum, String
         let restored = time::timeout(TIMEOUT, restore_to(path, &buckets, &name, &successor)).await;
         let _ = answer.send(restored.unwrap_or_else(|_elapsed| Err(format!("no answer after {TIMEOUT:?}"))));
     });
-    let position = answered.await.map_err(|_| "the machine died".to_owned())??;
+    let restored = answered.await.map_err(|_| "the machine died".to_owned())??;
     // Databases lie on the real disk.
     let image =
         world.disk_of(node.machine).peek(replacement.path()).ok_or("success was reported, and there is no file")?;
     let checksum = replacement.restored(&image).map_err(|error| error.to_string())?;
+    let position = restored.position;
     if checksum == position.checksum {
-        Ok(checksum)
+        Ok(restored)
     } else {
         Err(format!("{position} was restored, and is {checksum}"))
     }
@@ -305,7 +314,7 @@ async fn restore_to(
     buckets: &[Arc<Bucket>],
     name: &DatabaseName,
     successor: &Successor,
-) -> Result<Position, String> {
+) -> Result<Restored, String> {
     let source = |bucket: &Arc<Bucket>| -> Box<dyn RestoreSource> {
         Box::new(DestinationSource::new(bucket.destination(), name.clone()))
     };
@@ -315,20 +324,8 @@ async fn restore_to(
         disk::create_directories(directory).await.map_err(|error| error.to_string())?;
     }
     match restore(&source, &RestoreOptions::new(path), &Silent).await {
-        Ok(Outcome::Restored(restored)) => Ok(restored.position),
+        Ok(Outcome::Restored(restored)) => Ok(restored),
         Ok(other) => Err(format!("what happened was {other:?}")),
         Err(error) => Err(error.to_string()),
-    }
-}
-
-/// Every destination gives back what the last machine has, and asks nobody which history is meant.
-async fn gives_back(stage: &Stage) {
-    let watch = PositionWatch::default();
-    for host in &stage.hosts {
-        for source in host.application.sources() {
-            for index in 0..stage.cluster.buckets().len() {
-                finale::newest(stage, host, source, &watch, Origin::Bucket(index), Expect::Everything).await;
-            }
-        }
     }
 }

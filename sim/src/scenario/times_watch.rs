@@ -2,8 +2,8 @@
 
 use parking_lot::Mutex;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Position};
-use seawall_replica::state::SegmentRecord;
+use seawall_proto::position::{Position, Txid};
+use seawall_replica::state::{DatabaseView, SegmentRecord};
 
 use crate::fault_family::FaultFamily;
 use crate::oracles::commit_times::{self, CommitTimes, Truth};
@@ -17,19 +17,34 @@ const PROPERTY: &str = "commit times belong to the cluster";
 #[derive(Default)]
 pub(super) struct TimesWatch {
     times: Mutex<CommitTimes>,
+    /// Whether earlier clusters may have commits with the same times.
+    has_skew: bool,
 }
 
 impl TimesWatch {
+    /// See [`PositionWatch::following`](super::positions::PositionWatch::following).
+    pub(super) fn following(has_skew: bool) -> Self {
+        Self { has_skew, ..Self::default() }
+    }
+
     /// Checks records of `observer`'s position log.
-    pub(super) fn take(&self, stage: &Stage, name: &DatabaseName, records: &[SegmentRecord], observer: &str) {
+    pub(super) fn take(
+        &self,
+        stage: &Stage,
+        (name, view): (&DatabaseName, &DatabaseView),
+        records: &[SegmentRecord],
+        observer: &str,
+    ) {
         let world = world::current();
-        for record in records {
+        // The destinations may have the same state from an earlier cluster, with the time that it had there.
+        for record in records.iter().filter(|record| !record.is_skip) {
+            let generation = view.state().ancestry.cut(record.last).generation().unwrap_or_default();
             let time = record.commit_time_ms;
-            let judged = match self.times.lock().observe(name, (record.lineage, record.last), time) {
+            let judged = match self.times.lock().observe(name, (generation, record.last), time) {
                 Ok(false) => continue,
                 Ok(true) => {
                     let truth = truth(stage, name, record);
-                    let text = |error| format!("`{name}` @{}/{}: {error}", record.lineage, record.last);
+                    let text = |error| format!("txid {} of `{name}`: {error}", record.last);
                     commit_times::check(world.since_beginning(time), &truth).map_err(text)
                 }
                 Err(error) => Err(error),
@@ -40,21 +55,23 @@ impl TimesWatch {
         }
     }
 
-    /// A random time within the observed history of a database, and the lineage at that time.
-    pub(super) fn pick(&self, name: &DatabaseName) -> Option<(Lineage, i64)> {
+    /// A random time within the observed history of a database.
+    pub(super) fn pick(&self, name: &DatabaseName) -> Option<i64> {
         let times = self.times.lock().of(name);
         world::current().draw(Stream::Oracles, |random| {
-            let ((lineage, txid), time) = *random.pick(&times)?;
-            let next = times.iter().find(|((of, later), _)| *of == lineage && *later > txid);
+            let (txid, time) = *random.pick(&times)?;
+            let next = times.iter().find(|(later, _)| *later > txid);
             let ahead = next.map_or(1_000, |(_, next)| next.abs_diff(time));
             // Half of the times are exactly that of a commit.
-            Some((lineage, time + if random.chance(0.5) { 0 } else { random.below(ahead + 1) as i64 }))
+            Some(time + if random.chance(0.5) { 0 } else { random.below(ahead + 1) as i64 })
         })
     }
 
     /// Checks the result of a restore to `time`.
     pub(super) fn judge(&self, name: &DatabaseName, time: i64, given: &Position, may_lack: bool, from: &str) {
-        if let Err(error) = self.times.lock().judge(name, given.lineage, time, given.txid, may_lack) {
+        let times = self.times.lock();
+        let first = times.of(name).first().map_or(Txid::NONE, |(txid, _)| *txid);
+        if let Err(error) = times.judge(name, time, given.txid, may_lack || self.has_skew && given.txid < first) {
             let text = format!("`{name}` from {from}: {error}");
             world::current().violate("a restore to a time gives the last commit at or before it", text);
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use seawall_agent::{AgentConfig, AgentSizes, DatabaseConfig, Placement};
+use seawall_agent::{AgentConfig, AgentSizes, ClaimOptions, DatabaseConfig, Placement};
 use seawall_destination::{Retention, Windows};
 use seawall_host::task::{OwnedTask, spawn_owned};
 use seawall_host::time::{self, Instant};
@@ -189,7 +189,7 @@ async fn many_files(stage: &Stage, mut watch: HealthWatch, directory: &Temporary
     for (name, caller) in &callers {
         let missing = |number| {
             let (path, name) = (directory.path().join(format!("{name}-{number}.db")), format!("{name}/{number}"));
-            anyhow::Ok(DatabaseConfig { path, name: name.parse()?, take_over: false, new_lineage: false })
+            anyhow::Ok(DatabaseConfig { path, name: name.parse()?, take_over: false })
         };
         caller.start_agent(AgentConfig {
             cluster: stage.cluster.addresses(),
@@ -199,8 +199,7 @@ async fn many_files(stage: &Stage, mut watch: HealthWatch, directory: &Temporary
             sizes: AgentSizes::default(),
             credentials: None,
             placement: Placement::Apart,
-            trusts_restores: false,
-            is_forced: false,
+            claims: ClaimOptions::default(),
         });
     }
     let _writing = keep_writing(stage, Case::ManyFiles);

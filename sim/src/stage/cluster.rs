@@ -9,8 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 use seawall_destination::VerificationOptions;
 use seawall_host::net::Address;
 use seawall_host::{process, task, time};
-use seawall_proto::object_name::recovery_mark_name;
-use seawall_replica::consensus::{ConfiguredNode, ConsensusOptions, StartError, Survivor, Taken};
+use seawall_replica::consensus::{ConfiguredNode, ConsensusOptions, StartError, Survivor};
 use seawall_server::config::{AlertsConfig, MemberConfig, NodeConfig, Takeover};
 use seawall_server::node::{Node, NodeParts};
 use seawall_server::security::NodeSecurity;
@@ -324,7 +323,7 @@ impl Cluster {
             sizes: self.configuration.sizes.clone(),
             metrics: None,
             pages: None,
-            is_single_machine: false,
+            is_single_machine: self.configuration.sizes.fanout.is_single_machine,
         };
         world.spawn_on(it.machine, run(config, parts, it.program.clone(), it.stop.clone()));
     }
@@ -332,22 +331,18 @@ impl Cluster {
     /// Does what `seawall cluster recover` does on a node that is down, and leaves it down.
     ///
     /// # Errors
-    /// Why the node's data or a destination could not be used.
-    pub async fn recover(&self, index: usize, taken: Vec<Taken>) -> anyhow::Result<()> {
+    /// Why the node's data could not be used.
+    pub async fn recover(&self, index: usize) -> anyhow::Result<()> {
         let (world, it, id) = (world::current(), &self.nodes[index], index as u64 + 1);
         let listed = vec![ConfiguredNode { id, address: it.address.to_string() }];
         let log = self.configuration.sizes.log;
         let options = ConsensusOptions { log, ..ConsensusOptions::new(NAME.to_owned(), id, DATA_DIR.into(), listed) };
         let (done, outcome) = oneshot::channel();
         world.start(it.machine);
-        let destinations: Vec<_> = self.buckets.iter().map(Bucket::destination).collect();
         let recovery = async move {
             let survivor = Survivor::open(options).await?;
-            let (old, new) = (survivor.cluster_uuid(), survivor.uuid_after(survivor.cluster_uuid())?);
-            for destination in destinations {
-                destination.create(&recovery_mark_name(&old), Vec::new()).await?;
-            }
-            anyhow::Ok(survivor.recover(new, &taken).await?)
+            let new = survivor.uuid_after(survivor.cluster_uuid())?;
+            anyhow::Ok(survivor.recover(new).await?)
         };
         world.spawn_on(it.machine, async move { drop(done.send(recovery.await)) });
         let outcome = outcome.await;

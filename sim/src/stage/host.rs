@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use seawall_agent::{Agent, AgentConfig, AgentSizes, DatabaseConfig, DatabaseHandle, Placement};
+use seawall_agent::{Agent, AgentConfig, AgentSizes, ClaimOptions, DatabaseConfig, DatabaseHandle, Placement};
 use seawall_proto::database_name::DatabaseName;
 
 use super::acknowledge::{Acknowledgements, acknowledge, acknowledge_in_turns};
@@ -12,7 +12,11 @@ use crate::application::machine::MachineDeath;
 use crate::application::source::Source;
 use crate::application::sqlite::SourceError;
 use crate::application::{Application, ApplicationRemains};
+use crate::random::Stream;
 use crate::world::{self, Machine};
+
+/// The share of the agents that take over from another one with a new generation.
+const FORCED: f64 = 0.3;
 
 /// An application with its agents. Each program has its own machine, so that it can die alone.
 pub struct Host {
@@ -25,7 +29,7 @@ pub struct Host {
     cluster: Arc<Cluster>,
     sizes: AgentSizes,
     agent: Machine,
-    rival: Machine,
+    second_agent: Machine,
     handles: Arc<Mutex<Vec<DatabaseHandle>>>,
 }
 
@@ -40,7 +44,7 @@ impl Host {
             cluster,
             sizes,
             agent: world.add_machine(&format!("agent-{number}")),
-            rival: world.add_machine(&format!("rival-{number}")),
+            second_agent: world.add_machine(&format!("second-agent-{number}")),
             handles: Arc::default(),
         })
     }
@@ -52,12 +56,17 @@ impl Host {
 
     /// Starts the agent. With `take_over`, it takes the databases over from any other agent.
     pub fn start_agent(&self, take_over: bool) {
-        self.launch(self.agent, take_over);
+        self.launch(self.agent, take_over, claims(take_over));
+    }
+
+    /// Starts the agent with what an operator has chosen, or `seawall run` has restored.
+    pub fn start_agent_with(&self, claims: ClaimOptions) {
+        self.launch(self.agent, claims.is_forced, claims);
     }
 
     /// Starts a second agent, which takes the databases over from the first.
-    pub fn start_rival(&self) {
-        self.launch(self.rival, true);
+    pub fn start_second_agent(&self) {
+        self.launch(self.second_agent, true, claims(true));
     }
 
     /// Kills the agent.
@@ -66,11 +75,11 @@ impl Host {
     }
 
     /// Kills the second agent, if there is one.
-    pub fn kill_rival(&self) {
-        world::current().kill(self.rival, false);
+    pub fn kill_second_agent(&self) {
+        world::current().kill(self.second_agent, false);
     }
 
-    fn launch(&self, machine: Machine, take_over: bool) {
+    fn launch(&self, machine: Machine, take_over: bool, claims: ClaimOptions) {
         let world = world::current();
         world.kill(machine, false);
         world.start(machine);
@@ -78,7 +87,6 @@ impl Host {
             path: source.path().to_owned(),
             name: source.name().clone(),
             take_over,
-            new_lineage: false,
         });
         // Its configuration lists the members at the time of its start.
         let (cluster, sizes) = (self.cluster.addresses(), self.sizes.clone());
@@ -90,8 +98,7 @@ impl Host {
             sizes,
             credentials: None,
             placement: Placement::Apart,
-            trusts_restores: false,
-            is_forced: false,
+            claims,
         };
         let sources = self.application.sources().to_vec();
         // The handles of the previous agent are no longer valid.
@@ -120,7 +127,7 @@ impl Host {
     /// As [`Host::die`].
     pub fn leave(&self, remains: &ApplicationRemains) -> Result<(), SourceError> {
         let world = world::current();
-        for machine in [self.application.machine(), self.agent, self.rival] {
+        for machine in [self.application.machine(), self.agent, self.second_agent] {
             world.kill(machine, true);
         }
         self.application.put_back(remains)
@@ -134,6 +141,13 @@ impl Host {
         }
         self.application.start();
     }
+}
+
+/// The options of an agent that may `take_over`. Only some of those begin a generation: a destination may miss no more
+/// than 32.
+fn claims(take_over: bool) -> ClaimOptions {
+    let is_forced = take_over && world::current().draw(Stream::Faults, |random| random.chance(FORCED));
+    ClaimOptions { is_forced, ..ClaimOptions::default() }
 }
 
 /// An agent's program.

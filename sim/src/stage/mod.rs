@@ -15,7 +15,7 @@ mod roster;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use seawall_agent::{AgentConfig, DatabaseConfig, Placement};
+use seawall_agent::{AgentConfig, ClaimOptions, DatabaseConfig, Placement};
 
 pub use administrator::{Administrator, Ended};
 pub use cluster::{Cluster, SimNode};
@@ -28,6 +28,8 @@ pub use inspector::Inspector;
 pub use operator::{Operator, RestoreFailure, RestoredDatabase};
 pub use roster::{Change, Roster};
 
+use crate::application::source::Source;
+use crate::destination::Bucket;
 use crate::world::{self, Machine};
 
 /// All parts of a run.
@@ -65,8 +67,7 @@ impl Stage {
             sizes: self.configuration.agent_sizes.clone(),
             credentials: None,
             placement: Placement::Apart,
-            trusts_restores: false,
-            is_forced: false,
+            claims: ClaimOptions::default(),
         });
     }
 
@@ -110,6 +111,16 @@ impl Stage {
     /// Marks a destination as a liar.
     pub fn set_liar(&self, index: usize) {
         self.liar.store(index, Ordering::Relaxed);
+    }
+
+    /// The destinations that have never lied, with their indexes.
+    pub fn honest_buckets(&self) -> impl Iterator<Item = (usize, &Arc<Bucket>)> {
+        self.cluster.buckets().iter().enumerate().filter(|(index, _)| !self.is_liar(*index))
+    }
+
+    /// The databases of all hosts but the crowd's, each with its host.
+    pub fn sources(&self) -> impl Iterator<Item = (&Arc<Host>, &Arc<Source>)> {
+        self.hosts.iter().flat_map(|host| host.application.sources().iter().map(move |source| (host, source)))
     }
 
     /// Whether a destination has ever lied.

@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use seawall_history::GenerationId;
 use seawall_host::{disk, time};
-use seawall_proto::position::{Lineage, PageSize, Position};
+use seawall_proto::position::{PageSize, Position};
 use seawall_server::restore::{
     DEFAULT_CHECKPOINT_INTERVAL, Outcome, Report, RestoreOptions, RestoreSource, Silent, When, restore, verify,
 };
@@ -113,7 +114,7 @@ impl Operator {
         answered.await.unwrap_or(Err(RestoreFailure::Hangs))
     }
 
-    /// Restores `when` (of one lineage, if given) from the source that `source` creates. Some restores are interrupted
+    /// Restores `when` (of the history until the end of `generation`, if given) from the source that `source` creates. Some restores are interrupted
     /// and started again.
     ///
     /// # Errors
@@ -122,7 +123,7 @@ impl Operator {
         &self,
         source: impl Fn() -> Arc<dyn RestoreSource> + Send + Sync + 'static,
         when: When,
-        lineage: Option<Lineage>,
+        generation: Option<GenerationId>,
     ) -> Result<RestoredDatabase, RestoreFailure> {
         let number = self.count.fetch_add(1, Ordering::Relaxed);
         let output = PathBuf::from(format!("/restored/{number}.db"));
@@ -133,7 +134,7 @@ impl Operator {
         let machine = if interrupted { self.shaky } else { self.machine };
         let options = RestoreOptions {
             when,
-            lineage,
+            generation,
             checkpoint_interval: if interrupted { Duration::ZERO } else { DEFAULT_CHECKPOINT_INTERVAL },
             ..RestoreOptions::new(&output)
         };

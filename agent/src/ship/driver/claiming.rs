@@ -9,13 +9,14 @@ use seawall_proto::checksum::Checksum;
 use seawall_proto::position::Epoch;
 use seawall_proto::state::PageVector;
 use seawall_proto::v1::claim_response::{Granted, Outcome};
+use seawall_proto::v1::generation::Mandate;
 use seawall_proto::v1::{ClaimRequest, Head};
 
 use super::Driver;
 use crate::ship::cluster_error::ClusterError;
 use crate::ship::end::End;
-use crate::ship::local_copy::LocalCopy;
-use crate::ship::other_copy;
+use crate::ship::local_copy::{LocalCopy, wal_has};
+use crate::ship::refusal::Refusal;
 use crate::status::DatabaseState;
 
 /// The pause between attempts to claim.
@@ -24,38 +25,34 @@ const CLAIM_PAUSE: Duration = Duration::from_secs(1);
 impl Driver {
     /// Claims the database, however long that takes. `checksum` is that of its content. Returns `None` if the cluster
     /// needs it.
-    pub(super) async fn claim(&mut self, file: LocalCopy, checksum: Option<Checksum>) -> Result<Option<Granted>, End> {
+    pub(super) async fn claim(&mut self, file: &LocalCopy, checksum: Option<Checksum>) -> Result<Option<Granted>, End> {
         let before = self.shared.status().epoch;
         let mut request = ClaimRequest {
             checksum: checksum.map(|checksum| checksum.0),
-            new_lineage: self.new_lineage,
             database: self.config.name.to_string(),
             agent_id: self.config.agent_id,
             agent_label: self.config.label.clone(),
             take_over: self.take_over,
-            is_forced: self.take_over && self.config.is_forced,
+            make_newest: self.config.claims.make_newest.iter().map(|generation| generation.0).collect(),
+            mandate: self.mandate().into(),
             ..file.claim()
         };
-        request.is_restored_as_newest &= !self.config.trusts_restores;
         loop {
-            request.is_superseded = self.superseded == Some(file);
+            request.was_refused = self.refused.as_ref() == Some(file);
             let outcome = self.cluster.claim(&request).await;
             let is_held = matches!(&outcome, Ok(Outcome::Held(held)) if !held.is_provisional);
             let problem = match outcome {
                 Ok(Outcome::Granted(granted)) => {
-                    (self.take_over, self.new_lineage) = (false, false);
-                    self.superseded = None;
+                    (self.take_over, self.refused) = (false, None);
                     self.refusals.reset();
                     self.shared.update(|status| (status.epoch, status.is_held) = (Epoch(granted.epoch), false));
                     return Ok(Some(granted));
                 }
-                Ok(Outcome::OtherCopy(other)) => {
+                Ok(Outcome::Refused(refused)) => {
                     // Only once: the head may keep changing.
-                    if let Some(head) = other.head.clone().filter(|_| request.reached.is_none()) {
-                        let (root, may_be_newer) =
-                            (self.config.root.clone(), checksum.is_some() && other.found.is_none());
-                        request.reached = file.reached(root, &self.config.path, head, may_be_newer).await;
-                        if request.reached.is_some() {
+                    if let Some(head) = refused.head.clone().filter(|_| request.wal_has.is_none()) {
+                        request.wal_has = wal_has(self.config.root.clone(), &self.config.path, head).await;
+                        if request.wal_has.is_some() {
                             continue;
                         }
                     }
@@ -63,11 +60,10 @@ impl Driver {
                         return Ok(None);
                     }
                     sometimes("copy refused that does not continue the newest state");
-                    self.note_superseded(file);
-                    self.set(
-                        DatabaseState::Refused,
-                        other_copy::describe(&self.config.name, &other, request.last_state.as_ref()),
-                    );
+                    self.note_refused(file);
+                    let refusal =
+                        Refusal { config: &self.config, file, refused: &refused, nodes: &self.cluster.addresses() };
+                    self.set(DatabaseState::Refused, refusal.to_string());
                     self.shared.end_turn();
                     let pause = random::jitter(self.refusals.next_wait());
                     self.pause(file, pause).await?;
@@ -82,7 +78,7 @@ impl Driver {
                 Ok(Outcome::Held(held)) => {
                     // An agent with the same label is the previous one here, which has died.
                     if held.agent_label != self.config.label && !held.is_provisional {
-                        self.note_superseded(file);
+                        self.note_refused(file);
                     }
                     self.shared.end_turn();
                     format!(
@@ -99,19 +95,32 @@ impl Driver {
                     error.to_string()
                 }
             };
-            request.reached = None;
+            request.wal_has = None;
             self.set(DatabaseState::Claiming, problem);
             self.shared.update(|status| status.is_held = is_held);
             self.pause(file, random::jitter(CLAIM_PAUSE)).await?;
         }
     }
 
+    /// What a generation that begins with the next claim may do at the destinations.
+    fn mandate(&self) -> Mandate {
+        let claims = &self.config.claims;
+        if self.take_over && claims.is_forced {
+            Mandate::Forced
+        } else if self.shared.status().epoch.0 > 0 || claims.restored.contains_key(&self.config.name) {
+            // This process has had its turn. Whoever has taken over since is newer.
+            Mandate::None
+        } else {
+            Mandate::Ordinary
+        }
+    }
+
     /// Waits before `file` is claimed again. Ends early if somebody deletes or replaces it.
-    async fn pause(&self, file: LocalCopy, duration: Duration) -> Result<(), End> {
+    async fn pause(&self, file: &LocalCopy, duration: Duration) -> Result<(), End> {
         let end = Instant::now() + duration;
         while Instant::now() < end {
             time::sleep_until(end.min(Instant::now() + CLAIM_PAUSE)).await;
-            let path = self.config.path.clone();
+            let (path, file) = (self.config.path.clone(), file.clone());
             if task::blocking(move || file.is_gone_from(&path)).await.unwrap_or(false) {
                 return Err(End::OtherCopy);
             }
@@ -120,9 +129,9 @@ impl Driver {
     }
 
     /// Remembers that the cluster follows another file than this one, unless it may be the wrong cluster.
-    fn note_superseded(&mut self, file: LocalCopy) {
+    fn note_refused(&mut self, file: &LocalCopy) {
         if !self.cluster.is_provisional() {
-            self.superseded = Some(file);
+            self.refused = Some(file.clone());
         }
     }
 

@@ -174,7 +174,7 @@ impl Session<'_> {
     async fn open_stream(&mut self) -> Result<(), ClusterError> {
         let open = AppendOpen {
             database: self.config.name.to_string(),
-            lineage: self.head.lineage.0,
+            incarnation: self.incarnation.0,
             epoch: self.epoch.0,
             agent_id: self.config.agent_id,
             database_bytes: self.database_bytes().unwrap_or(0),
@@ -195,7 +195,7 @@ impl Session<'_> {
         let before = self.outbox.segments();
         let reconciled = if mutant("retry-without-dedupe") {
             Reconciled::Resend
-        } else if head.lineage == self.head.lineage.0 {
+        } else if head.incarnation == self.incarnation.0 {
             self.outbox.reconcile(head)
         } else {
             Reconciled::Foreign

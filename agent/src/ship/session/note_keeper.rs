@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::{Either, select};
 use seawall_host::task::{self, OwnedTask};
 use seawall_host::time::{self, Instant};
-use seawall_proto::v1::Head;
+use seawall_proto::position::Position;
 use tokio::sync::{Notify, Semaphore};
 
 use super::capturing::SharedSource;
@@ -51,9 +51,9 @@ impl NoteKeeper {
         Self { _task: task::spawn_owned(Arc::clone(&work).run()), work }
     }
 
-    /// The file has had `state`, and that is sent to the cluster.
-    pub(super) fn sent(&self, state: Head) {
-        self.work.shared.note.sent(state);
+    /// The file has had `state`, and the cluster has acknowledged that.
+    pub(super) fn acknowledged(&self, state: Position) {
+        self.work.shared.note.acknowledged(state);
         self.work.has_work.notify_one();
     }
 

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::{Either, select};
 use parking_lot::Mutex;
-
 use seawall_host::net::{self, Address, ServeOptions, Server};
 use seawall_host::task;
 use seawall_host::time::UnixMillis;
@@ -54,6 +53,12 @@ pub struct State {
     pub epoch: u64,
     pub agent_id: u64,
     pub head: v1::Head,
+    /// The generation that claims are granted in.
+    pub generation: v1::Generation,
+    /// The answer to all claims, if they are refused.
+    pub refusal: Option<claim_response::Refused>,
+    /// The claims that the leader has got.
+    pub claims: Vec<v1::ClaimRequest>,
     pub pages: BTreeMap<u32, Vec<u8>>,
     /// The checksum after every transaction.
     pub history: BTreeMap<u64, u64>,
@@ -116,7 +121,7 @@ impl State {
         if first.page_size != self.head.page_size {
             self.pages.clear();
         }
-        let (mut next, mut carried) = (Txid(first.first), 0);
+        let (mut next, mut carried) = (Txid(if first.resync { first.last } else { first.first }), 0);
         let mut open = Vec::new();
         loop {
             match decoder.next().map_err(|error| error.to_string())?.ok_or("the segment is cut off")? {
@@ -152,11 +157,19 @@ impl State {
             }
         }
         assert_eq!(next.0, last.last + 1);
+        match self.generation.skip.take() {
+            Some(skip) => {
+                let is_unchanged = (last.last, Some(last.checksum_after)) == (skip.past, skip.checksum);
+                assert!(last.resync && (is_unchanged || last.last == skip.past + 1), "{} after {skip:?}", last.last);
+                self.generation.ancestry = skip.ancestry;
+            }
+            None => assert!(!last.resync || last.first == last.last),
+        }
         self.resyncs += u32::from(last.resync);
         self.last_pages = carried;
         self.segments += 1;
         self.head = v1::Head {
-            lineage: 1,
+            incarnation: 1,
             txid: last.last,
             checksum: last.checksum_after,
             page_size: last.page_size,
@@ -191,7 +204,8 @@ pub struct Fake {
 
 impl Fake {
     pub async fn start(nodes: usize) -> Self {
-        let state = Arc::new(Mutex::new(State { cluster: Bytes::from_static(b"one"), ..State::default() }));
+        let generation = v1::Generation { id: 8, ..v1::Generation::default() };
+        let state = Arc::new(Mutex::new(State { cluster: Bytes::from_static(b"one"), generation, ..State::default() }));
         let (mut servers, mut addresses) = (Vec::new(), Vec::new());
         for number in 0..nodes {
             let node = Node { number, state: Arc::clone(&state), nodes };
@@ -260,7 +274,10 @@ impl Ingest for Node {
         let request = request.into_inner();
         let outcome = if self.leads() {
             let mut state = self.state.lock();
-            if state.stream_of.is_some_and(|agent| agent != request.agent_id) && !request.take_over {
+            state.claims.push(request.clone());
+            if let Some(refusal) = state.refusal.clone() {
+                Outcome::Refused(refusal)
+            } else if state.stream_of.is_some_and(|agent| agent != request.agent_id) && !request.take_over {
                 Outcome::Held(Held {
                     agent_label: "another agent".to_owned(),
                     epoch: state.epoch,
@@ -269,7 +286,7 @@ impl Ingest for Node {
             } else {
                 state.epoch += 1;
                 state.agent_id = request.agent_id;
-                state.head.lineage = 1;
+                state.head.incarnation = 1;
                 state.open = None;
                 let cluster_time_ms = state.cluster_time_ms();
                 Outcome::Granted(Granted {
@@ -277,7 +294,7 @@ impl Ingest for Node {
                     head: Some(state.head.clone()),
                     cluster_time_ms,
                     nodes: Vec::new(),
-                    copy: 0,
+                    generation: Some(state.generation.clone()),
                     key: None,
                 })
             }

@@ -1,12 +1,12 @@
 //! How each move is made. They follow the guides, and tell the model what has happened.
 
-use std::{fs, mem};
+use std::mem;
 
 use anyhow::{Context, bail};
 
 use super::{DAYS, Operator, expect_rows};
+use crate::advice::options_to_keep_file;
 use crate::operate::DATABASE;
-use crate::operate::advice::{directory_to_delete, options_to_keep_file};
 use crate::operate::machine::{Machine, Start};
 use crate::operate::model::Expected;
 use crate::operate::patience::eventually;
@@ -193,7 +193,6 @@ impl Operator {
         };
         let options = options_to_keep_file(&said)
             .with_context(|| format!("the refusal has no command to keep the file: {said}"))?;
-        directory_to_delete(&said).map(fs::remove_dir_all).transpose()?;
         main.start_application(&options.iter().map(String::as_str).collect::<Vec<_>>()).context("as it was advised")
     }
 

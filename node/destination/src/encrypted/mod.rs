@@ -5,7 +5,7 @@ mod names;
 mod reading;
 mod sealing;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -13,23 +13,19 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use seawall_encryption::{Access, Identities, NameKey, NotOpened, Opener, Recipients, content_size, stored_size};
+use seawall_proto::database_name::DatabaseName;
 
 pub use self::digests::{Pace, Sealed};
 pub use self::names::AgreedKeys;
-use self::names::{History, Names, Stored, digest_of, has_checksum, history_of, is_public, is_shared, stored_prefix};
+use self::names::{Names, Stored, digest_of, is_public, is_shared, stored_prefix};
 use self::sealing::{seal, seal_streaming};
 use super::{ByteStream, Creation, Destination, DestinationError, ListedObject};
-
-/// How many keys of a history are looked for. It should have only one.
-const MAX_KEYS: usize = 4;
-/// How many objects of a history are tried for the key of its names.
-const TRIED: usize = 16;
 
 /// A destination with encryption.
 ///
 /// With recipients, every new object is encrypted for them. Writing needs no identity, so somebody who takes over a
-/// node cannot read the history. Nodes verify objects by their digests. With the key of its names, they can read what
-/// describes a history: origins, handovers and page hashes.
+/// node cannot read the history. Nodes verify objects by their digests. With the key of its names, they can read its
+/// page hashes.
 pub struct EncryptedDestination {
     inner: Arc<dyn Destination>,
     recipients: Option<Recipients>,
@@ -58,7 +54,7 @@ impl EncryptedDestination {
         Self { identities, ..Self::to_write(inner, None) }
     }
 
-    /// Sets the source of the keys for names. The cluster must agree on a key for each lineage before it creates any
+    /// Sets the source of the keys for names. The cluster must agree on a key for each database before it creates any
     /// objects of it.
     pub fn agree(&self, keys: AgreedKeys) {
         self.names.agree(keys);
@@ -74,7 +70,7 @@ impl EncryptedDestination {
     pub fn with_key(&self, key: NameKey) -> Self {
         let told_of_plain = AtomicBool::new(true);
         let keyed = Self { told_of_plain, ..Self::to_write(Arc::clone(&self.inner), self.recipients.clone()) };
-        keyed.agree(Box::new(move |_, _| Some(key)));
+        keyed.agree(Box::new(move |_| Some(key)));
         keyed
     }
 
@@ -104,21 +100,16 @@ impl EncryptedDestination {
         self.names.stored(name).map_err(|cause| self.unavailable(&format!("find {name}"), cause))
     }
 
-    /// An object as readers see it.
-    fn shown(&self, object: ListedObject) -> Option<Shown> {
-        let (size, modified) = (content_size(object.size), object.modified);
+    /// An object as readers see it, and whether it is encrypted.
+    fn shown(&self, object: ListedObject) -> Option<(ListedObject, bool)> {
         match self.names.read(&object.name) {
             Stored::Digest => None,
             Stored::Plain => {
                 self.warn_of_plaintext(&object.name);
-                Some(Shown { object, encrypted: false, foreign: None })
+                Some((object, false))
             }
-            Stored::Encrypted(name) => {
-                Some(Shown { object: ListedObject { name, size, modified }, encrypted: true, foreign: None })
-            }
-            Stored::Foreign(name, history) => {
-                let foreign = Some((history, object.name));
-                Some(Shown { object: ListedObject { name, size, modified }, encrypted: true, foreign })
+            Stored::Encrypted(name) | Stored::Foreign(name, _) => {
+                Some((ListedObject { name, size: content_size(object.size), ..object }, true))
             }
         }
     }
@@ -132,24 +123,6 @@ impl EncryptedDestination {
                  of them now, give the destination another prefix, and delete them"
             );
         }
-    }
-}
-
-/// An object of a listing.
-struct Shown {
-    object: ListedObject,
-    encrypted: bool,
-    /// If the key of its history is not known: the history, and the name under which the object is stored.
-    foreign: Option<(History, String)>,
-}
-
-/// The stored names of objects, by histories whose keys are not known yet.
-type Unknown = BTreeMap<History, Vec<String>>;
-
-fn note(unknown: &mut Unknown, history: History, stored: String) {
-    let objects = unknown.entry(history).or_default();
-    if objects.len() < TRIED {
-        objects.push(stored);
     }
 }
 
@@ -230,54 +203,27 @@ impl Destination for EncryptedDestination {
 
     async fn list(&self, prefix: &str) -> Result<Vec<ListedObject>, DestinationError> {
         let listed = self.inner.list(stored_prefix(prefix)).await?;
-        for _ in 0..MAX_KEYS {
-            let mut unknown = Unknown::new();
-            for object in &listed {
-                if let Stored::Foreign(_, history) = self.names.read(&object.name) {
-                    note(&mut unknown, history, object.name.clone());
-                }
-            }
-            if !self.learn(unknown, prefix).await? {
-                break;
-            }
-        }
-        let mut shown: Vec<Shown> = listed.into_iter().filter_map(|object| self.shown(object)).collect();
-        shown.retain(|shown| shown.object.name.starts_with(prefix));
+        self.learn(&listed, prefix).await?;
+        let mut shown: Vec<_> = listed.into_iter().filter_map(|object| self.shown(object)).collect();
+        shown.retain(|(object, _)| object.name.starts_with(prefix));
         // If an object exists both encrypted and in plain text, the encrypted one counts.
-        shown.sort_by(|one, other| (&one.object.name, other.encrypted).cmp(&(&other.object.name, one.encrypted)));
-        shown.dedup_by(|next, kept| next.object.name == kept.object.name);
-        Ok(shown.into_iter().map(|shown| shown.object).collect())
+        shown.sort_by(|one, other| (&one.0.name, other.1).cmp(&(&other.0.name, one.1)));
+        shown.dedup_by(|next, kept| next.0.name == kept.0.name);
+        Ok(shown.into_iter().map(|(object, _)| object).collect())
     }
 
+    /// Does not look for the keys of names, so their checksums may be meaningless.
     async fn visit(&self, prefix: &str, see: &mut (dyn FnMut(ListedObject) + Send)) -> Result<(), DestinationError> {
-        let stored = stored_prefix(prefix);
-        let mut unknown = Unknown::new();
         let mut show = |object: ListedObject| {
-            let Some(Shown { object, foreign, .. }) = self.shown(object) else { return };
-            match foreign {
-                Some((history, stored)) if self.recipients.is_none() => note(&mut unknown, history, stored),
-                _ if object.name.starts_with(prefix) => see(object),
-                _ => {}
-            }
-        };
-        self.inner.visit(stored, &mut show).await?;
-        if unknown.is_empty() {
-            return Ok(());
-        }
-        // List again for the objects whose names can be read only now.
-        let late: BTreeSet<History> = unknown.keys().cloned().collect();
-        self.learn(unknown, prefix).await?;
-        let mut show = |object: ListedObject| {
-            let is_late = history_of(&object.name).is_some_and(|history| late.contains(&history));
-            let shown = self.shown(object).filter(|shown| is_late && shown.encrypted);
-            if let Some(Shown { object, .. }) = shown
-                && has_checksum(&object.name)
-                && object.name.starts_with(prefix)
-            {
+            if let Some((object, _)) = self.shown(object).filter(|(object, _)| object.name.starts_with(prefix)) {
                 see(object);
             }
         };
-        self.inner.visit(stored, &mut show).await
+        self.inner.visit(stored_prefix(prefix), &mut show).await
+    }
+
+    fn name_key(&self, database: &DatabaseName) -> Option<NameKey> {
+        self.names.keys(database).first().copied()
     }
 
     fn is_listing_free(&self) -> bool {
@@ -303,6 +249,7 @@ impl Destination for EncryptedDestination {
             // replaces.
             self.inner.delete(&digest_of(&stored)).await?;
             self.inner.delete(&stored).await?;
+            self.names.forget(name);
         }
         self.inner.delete(name).await
     }

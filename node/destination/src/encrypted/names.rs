@@ -3,17 +3,15 @@
 //! An object `X` is stored as `X.age`, with the checksum in its name encrypted, and its digest as `X.age.sha256`.
 //! Objects without either ending are in plain text.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use parking_lot::Mutex;
 use seawall_encryption::NameKey;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::handover::Handover;
-use seawall_proto::hash_list::HashListName;
-use seawall_proto::object_name::{RECOVERY_MARKS, lineage_of_origin, number_of_record};
-use seawall_proto::position::Lineage;
+use seawall_proto::hash_list::{HASH_LISTS, HashListName};
+use seawall_proto::object_name::number_of_record;
 
 const ENCRYPTED: &str = ".age";
 const DIGEST: &str = ".sha256";
@@ -25,11 +23,11 @@ const LIST_NUMBERS: usize = 17;
 const PLAIN_DIGITS: usize = 16;
 const HIDDEN_DIGITS: usize = 32;
 
-/// A history of a database. Each has its own key.
-pub(super) type History = (DatabaseName, Lineage);
+/// The objects that were uploaded after one start: their database, and the number in their names. They share a key.
+pub(super) type Batch = (DatabaseName, u64);
 
-/// Returns the key that the cluster agreed on for the names of a lineage, or that another cluster's lineage may have.
-pub type AgreedKeys = Box<dyn Fn(&DatabaseName, Lineage) -> Option<NameKey> + Send + Sync>;
+/// Returns the key that the cluster agreed on for the names of a database.
+pub type AgreedKeys = Box<dyn Fn(&DatabaseName) -> Option<NameKey> + Send + Sync>;
 
 /// What a stored name stands for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,8 +36,8 @@ pub(super) enum Stored {
     Plain,
     /// An encrypted object, with its plain name.
     Encrypted(String),
-    /// An encrypted object of a history whose key is not known here. The checksum in this name is meaningless.
-    Foreign(String, History),
+    /// An encrypted object whose key is not known here. The checksum in this name is meaningless.
+    Foreign(String, Batch),
     /// The digest of another object.
     Digest,
 }
@@ -49,17 +47,18 @@ pub(super) enum Stored {
 pub(super) struct Names {
     /// The keys that the cluster agreed on. Only nodes have them.
     agreed: OnceLock<AgreedKeys>,
-    /// The keys that readers found in objects. A history has several if its cluster was restored from before it agreed
-    /// on one.
-    found: Mutex<BTreeMap<History, Vec<NameKey>>>,
-    /// The histories that readers found to be encrypted for others.
-    locked: Mutex<BTreeSet<History>>,
+    /// The keys that readers found in objects, with the start of each object. A database has several if a cluster has
+    /// continued it with a file that did not bring the key.
+    found: Mutex<BTreeMap<DatabaseName, BTreeMap<u64, NameKey>>>,
+    /// The last start of each database that readers found to be encrypted for others.
+    locked: Mutex<BTreeMap<DatabaseName, u64>>,
+    /// The stored names of listed objects whose key is not known, so that they can be verified and deleted.
+    foreign: Mutex<BTreeMap<String, String>>,
 }
 
-/// The history that an object belongs to.
-pub(super) fn history_of(name: &str) -> Option<History> {
-    let (database, rest) = name.split_once("/@")?;
-    Some((database.parse().ok()?, rest.split_once('/')?.0.parse().ok()?))
+/// The database that an object belongs to.
+pub(super) fn database_of(name: &str) -> Option<DatabaseName> {
+    name.split_once("/@")?.0.parse().ok()
 }
 
 /// The name of an object below its database, from the `@` on; empty if it has none.
@@ -67,28 +66,23 @@ fn below(name: &str) -> &str {
     name.find("/@").map_or("", |slash| &name[slash + 1..])
 }
 
-/// Whether an object is the record of a generation, or a recovery mark. These are never encrypted: clusters without an identity must be
+/// Whether an object is the record of a generation. These are never encrypted: clusters without an identity must be
 /// able to read each other's.
 pub(super) fn is_public(name: &str) -> bool {
-    number_of_record(below(name)).is_some() || name.starts_with(RECOVERY_MARKS) && !name.contains('/')
+    number_of_record(below(name)).is_some()
 }
 
 /// Whether the key of its names opens an object, because a cluster needs it to continue a history.
 pub(super) fn is_shared(name: &str) -> bool {
-    let name = below(name);
-    lineage_of_origin(name).is_some() || name.parse::<Handover>().is_ok() || name.parse::<HashListName>().is_ok()
+    below(name).parse::<HashListName>().is_ok()
 }
 
-/// Whether the plain name of an object has a checksum.
-pub(super) fn has_checksum(name: &str) -> bool {
-    Parts::of(name, PLAIN_DIGITS).is_some()
-}
-
-/// The name of a segment, `…-TXID-CHECKSUM.seg`, or of a list of page hashes, `…/hashes/TXID-CHECKSUM-PAGESIZE`.
+/// The name of a segment, `…-TXID-START-CHECKSUM.seg`, or of a list of page hashes, `…/TXID-START-CHECKSUM-PAGESIZE`.
 struct Parts<'a> {
-    /// Everything up to the end of the txid.
+    /// Everything up to the end of the start.
     before: &'a str,
     txid: u64,
+    start: u64,
     /// Plain or encrypted.
     checksum: u128,
     after: &'a str,
@@ -97,11 +91,12 @@ struct Parts<'a> {
 impl<'a> Parts<'a> {
     /// `None` if `name` has no checksum with that many `digits`.
     fn of(name: &'a str, digits: usize) -> Option<Self> {
-        let is_list = below(name).contains("/hashes/");
+        let is_list = below(name).starts_with(HASH_LISTS);
         let (front, after) = name.split_at(if is_list { name.rfind('-')? } else { name.strip_suffix(".seg")?.len() });
         let (before, checksum) = front.rsplit_once('-').filter(|(_, checksum)| checksum.len() == digits)?;
-        let txid = u64::from_str_radix(before.rsplit(['-', '/']).next()?, 16).ok()?;
-        Some(Self { before, txid, checksum: u128::from_str_radix(checksum, 16).ok()?, after })
+        let mut numbers = before.rsplit(['-', '/']).map(|digits| u64::from_str_radix(digits, 16).ok());
+        let (start, txid) = (numbers.next()??, numbers.next()??);
+        Some(Self { before, txid, start, checksum: u128::from_str_radix(checksum, 16).ok()?, after })
     }
 }
 
@@ -114,7 +109,7 @@ pub(super) fn digest_of(stored: &str) -> String {
 /// plain ones after the transaction numbers.
 pub(super) fn stored_prefix(prefix: &str) -> &str {
     let file = prefix.rfind('/').map_or(0, |slash| slash + 1);
-    let numbers = if prefix[..file].ends_with("/hashes/") { LIST_NUMBERS } else { NUMBERS };
+    let numbers = if prefix[..file].ends_with(HASH_LISTS) { LIST_NUMBERS } else { NUMBERS };
     if prefix[..file].contains("/@") { prefix.get(..file + numbers).unwrap_or(prefix) } else { prefix }
 }
 
@@ -124,20 +119,19 @@ impl Names {
         drop(self.agreed.set(keys));
     }
 
-    pub(super) fn learn(&self, history: History, key: NameKey) {
-        let mut found = self.found.lock();
-        let keys = found.entry(history).or_default();
-        if !keys.contains(&key) {
-            keys.push(key);
-        }
+    pub(super) fn learn(&self, (database, start): Batch, key: NameKey) {
+        self.found.lock().entry(database).or_default().insert(start, key);
     }
 
-    pub(super) fn lock_out(&self, history: History) {
-        self.locked.lock().insert(history);
+    pub(super) fn lock_out(&self, (database, start): Batch) {
+        let mut locked = self.locked.lock();
+        let last = locked.entry(database).or_default();
+        *last = start.max(*last);
     }
 
-    pub(super) fn is_locked(&self, history: &History) -> bool {
-        self.locked.lock().contains(history)
+    /// Whether these objects, or later ones, are encrypted for others.
+    pub(super) fn is_locked(&self, (database, start): &Batch) -> bool {
+        self.locked.lock().get(database).is_some_and(|last| start <= last)
     }
 
     /// Whether a reader has found any key.
@@ -145,45 +139,53 @@ impl Names {
         !self.found.lock().is_empty()
     }
 
-    /// Whether a reader has found the key of a later history of the same database.
-    pub(super) fn has_found_later(&self, history: &History) -> bool {
-        self.found.lock().range(history.clone()..=(history.0.clone(), Lineage(u64::MAX))).next().is_some()
+    /// Whether a reader has found a key in these objects, or in later ones of the same database.
+    pub(super) fn has_found_from(&self, (database, start): &Batch) -> bool {
+        self.found.lock().get(database).is_some_and(|keys| keys.range(start..).next().is_some())
     }
 
-    fn keys(&self, history: &History) -> Vec<NameKey> {
-        let agreed = self.agreed.get().and_then(|agreed| agreed(&history.0, history.1));
-        agreed.into_iter().chain(self.found.lock().get(history).into_iter().flatten().copied()).collect()
+    /// The known keys of a database, the newest first.
+    pub(super) fn keys(&self, database: &DatabaseName) -> Vec<NameKey> {
+        let agreed = self.agreed.get().and_then(|agreed| agreed(database));
+        let found = self.found.lock();
+        agreed
+            .into_iter()
+            .chain(found.get(database).into_iter().flat_map(|keys| keys.values().rev().copied()))
+            .collect()
     }
 
-    /// The key for the object `name`; `None` if it belongs to no history.
+    /// The key for the new object `name`; `None` if it belongs to no database.
     ///
     /// # Errors
     /// The key is not known yet.
     pub(super) fn key_of(&self, name: &str) -> Result<Option<NameKey>, String> {
-        let Some(history) = history_of(name) else { return Ok(None) };
-        let key = self.keys(&history).first().copied();
-        key.map(Some).ok_or_else(|| format!("the key for the names of {}@{} is not known yet", history.0, history.1))
+        let Some(database) = database_of(name) else { return Ok(None) };
+        let key = self.keys(&database).first().copied();
+        key.map(Some).ok_or_else(|| format!("the key for the names of {database} is not known yet"))
     }
 
     /// The name under which the object `name` is stored encrypted.
     ///
     /// # Errors
-    /// As [`Names::key_of`], if it has a checksum.
+    /// It has a checksum, and the key is not known yet.
     pub(super) fn stored(&self, name: &str) -> Result<String, String> {
-        if has_checksum(name) {
-            self.key_of(name)?;
-        }
-        Ok(self.candidates(name).swap_remove(0))
+        let stored = self.foreign.lock().get(name).cloned().or_else(|| self.candidates(name).into_iter().next());
+        stored.ok_or_else(|| "the key for its name is not known yet".to_owned())
     }
 
-    /// The names under which the object `name` may be stored encrypted: one for each known key of its history.
+    /// The object `name` is deleted.
+    pub(super) fn forget(&self, name: &str) {
+        self.foreign.lock().remove(name);
+    }
+
+    /// The names under which the object `name` may be stored encrypted: one for each known key of its database.
     pub(super) fn candidates(&self, name: &str) -> Vec<String> {
-        let Some((history, Parts { before, txid, checksum, after })) =
-            history_of(name).zip(Parts::of(name, PLAIN_DIGITS))
+        let Some((database, Parts { before, txid, checksum, after, .. })) =
+            database_of(name).zip(Parts::of(name, PLAIN_DIGITS))
         else {
             return vec![format!("{name}{ENCRYPTED}")];
         };
-        let hidden = self.keys(&history).into_iter().map(|key| key.hide(checksum as u64, txid));
+        let hidden = self.keys(&database).into_iter().map(|key| key.hide(checksum as u64, txid));
         hidden.map(|hidden| format!("{before}-{hidden:032x}{after}{ENCRYPTED}")).collect()
     }
 
@@ -193,15 +195,19 @@ impl Names {
             return Stored::Digest;
         }
         let Some(name) = stored.strip_suffix(ENCRYPTED) else { return Stored::Plain };
-        let Some((history, parts)) = history_of(name).zip(Parts::of(name, HIDDEN_DIGITS)) else {
+        let Some((database, parts)) = database_of(name).zip(Parts::of(name, HIDDEN_DIGITS)) else {
             return Stored::Encrypted(name.to_owned());
         };
-        let Parts { before, txid, checksum: hidden, after } = parts;
+        let Parts { before, txid, start, checksum: hidden, after } = parts;
         let shown = |checksum| format!("{before}-{}{after}", Checksum(checksum));
-        match self.keys(&history).into_iter().find_map(|key| key.reveal(hidden, txid)) {
-            Some(checksum) => Stored::Encrypted(shown(checksum)),
-            None => Stored::Foreign(shown((hidden >> 64) as u64), history),
+        if let Some(checksum) = self.keys(&database).into_iter().find_map(|key| key.reveal(hidden, txid)) {
+            return Stored::Encrypted(shown(checksum));
         }
+        let name = shown((hidden >> 64) as u64);
+        if self.agreed.get().is_some() {
+            self.foreign.lock().insert(name.clone(), stored.to_owned());
+        }
+        Stored::Foreign(name, (database, start))
     }
 }
 
@@ -211,14 +217,18 @@ mod tests {
 
     use super::*;
 
-    const SEGMENT: &str = "tenants/acme/@7/0/0000000000000001-000000000000000a-00000000000000ff.seg";
-    const LIST: &str = "tenants/acme/@7/hashes/000000000000000a-00000000000000ff-4096";
+    const SEGMENT: &str = "tenants/acme/@0/0000000000000001-000000000000000a-00000007-00000000000000ff.seg";
+    const LIST: &str = "tenants/acme/@hashes/000000000000000a-00000007-00000000000000ff-4096";
 
+    fn batch(start: u64) -> Batch {
+        ("tenants/acme".parse().unwrap(), start)
+    }
+
+    /// Those of a reader that has found two keys.
     fn names() -> Names {
         let names = Names::default();
-        for key in [3, 4, 3] {
-            names.learn(("tenants/acme".parse().unwrap(), Lineage(7)), NameKey([key; 16]));
-        }
+        names.learn(batch(7), NameKey([3; 16]));
+        names.learn(batch(2), NameKey([4; 16]));
         names
     }
 
@@ -226,33 +236,62 @@ mod tests {
     fn names_hide_checksums_alone_and_read_back() {
         let names = names();
         let stored = names.stored(SEGMENT).unwrap();
-        assert!(stored.starts_with("tenants/acme/@7/0/0000000000000001-000000000000000a-"), "{stored}");
+        assert!(stored.starts_with("tenants/acme/@0/0000000000000001-000000000000000a-00000007-"), "{stored}");
         assert!(stored.ends_with(".seg.age") && !stored.contains("00000000000000ff"), "{stored}");
         let candidates = names.candidates(SEGMENT);
         assert!(candidates.len() == 2 && candidates[0] == stored && candidates[1] != stored, "{candidates:?}");
         candidates.iter().for_each(|stored| assert_eq!(names.read(stored), Stored::Encrypted(SEGMENT.to_owned())));
         assert_eq!(names.read(&digest_of(&stored)), Stored::Digest);
         assert_eq!(names.read(SEGMENT), Stored::Plain);
-        let origin = "tenants/acme/@7/origin";
-        assert_eq!(names.read(&names.stored(origin).unwrap()), Stored::Encrypted(origin.to_owned()));
+        let other = "tenants/acme/@something-new";
+        assert_eq!(names.read(&names.stored(other).unwrap()), Stored::Encrypted(other.to_owned()));
     }
 
     #[test]
-    fn a_list_of_hashes_hides_its_checksum_too_and_only_segments_are_private() {
+    fn a_list_of_hashes_hides_its_checksum_too_and_only_records_are_public() {
         let stored = names().stored(LIST).unwrap();
         assert!(stored.ends_with("-4096.age") && !stored.contains("00000000000000ff"), "{stored}");
         assert_eq!(names().read(&stored), Stored::Encrypted(LIST.to_owned()));
-        assert!(is_shared(LIST) && is_shared("a/hashes/b/@7/origin"));
-        assert!(!is_shared(SEGMENT) && !is_shared("a/@7/something-new") && !is_shared("origin"));
+        assert!(is_shared(LIST) && !is_shared(SEGMENT) && !is_shared("a/@something-new"));
+        assert!(is_public("a/@generations/0000000000000002") && !is_public(LIST) && !is_public(SEGMENT));
     }
 
     #[test]
     fn without_its_key_a_name_says_all_but_the_checksum() {
         let stored = names().stored(SEGMENT).unwrap();
-        let Stored::Foreign(name, (database, lineage)) = Names::default().read(&stored) else { panic!("{stored}") };
-        assert_eq!((database.as_str(), lineage), ("tenants/acme", Lineage(7)));
+        let Stored::Foreign(name, found) = Names::default().read(&stored) else { panic!("{stored}") };
+        assert_eq!(found, batch(7));
         assert!(below(&name).parse().is_ok_and(|name: ObjectName| name.last.0 == 10 && name.checksum_after.0 != 0xff));
-        assert!(Names::default().stored(SEGMENT).unwrap_err().contains("tenants/acme@7"));
+        assert!(Names::default().stored(SEGMENT).unwrap_err().contains("not known yet"));
+    }
+
+    #[test]
+    fn new_objects_get_the_agreed_key_or_else_that_of_the_last_start() {
+        let names = names();
+        assert_eq!(names.key_of(SEGMENT), Ok(Some(NameKey([3; 16]))));
+        names.agree(Box::new(|_| Some(NameKey([5; 16]))));
+        assert_eq!(names.keys(&batch(0).0), [5, 3, 4].map(|key| NameKey([key; 16])));
+    }
+
+    #[test]
+    fn a_node_finds_an_object_of_another_key_by_its_listed_name() {
+        let node = Names::default();
+        node.agree(Box::new(|_| Some(NameKey([5; 16]))));
+        for plain in [SEGMENT, LIST] {
+            let stored = names().stored(plain).unwrap();
+            let Stored::Foreign(listed, _) = node.read(&stored) else { panic!("{stored}") };
+            assert_eq!(node.stored(&listed), Ok(stored.clone()), "so that it can delete it");
+            node.forget(&listed);
+            assert_ne!(node.stored(&listed), Ok(stored));
+        }
+    }
+
+    #[test]
+    fn objects_for_other_recipients_lock_out_only_their_start_and_earlier_ones() {
+        let names = names();
+        names.lock_out(batch(5));
+        assert_eq!([2, 5, 7].map(|start| names.is_locked(&batch(start))), [true, true, false]);
+        assert_eq!([5, 7, 9].map(|start| names.has_found_from(&batch(start))), [true, true, false]);
     }
 
     #[test]

@@ -1,16 +1,19 @@
 //! Reading encrypted objects.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, future, stream};
+use futures::future;
 use seawall_encryption::{CHUNK_BYTES, HEADER_BYTES, Identities, NotOpened, Opened, Opener, stored_chunk};
 
-use super::names::{History, history_of};
-use super::{EncryptedDestination, Unknown};
-use crate::DestinationError;
+use super::EncryptedDestination;
+use super::names::{Batch, Stored};
+use crate::{DestinationError, ListedObject};
 
-/// How many histories are searched for their keys at a time.
-const AT_ONCE: usize = 8;
-
+/// How many keys of a database are looked for. It should have only one.
+const MAX_KEYS: usize = 64;
+/// How many objects are tried for a key.
+const TRIED: usize = 16;
 /// What to do if something is encrypted, but neither an identity nor recipients are given.
 const NO_IDENTITY: &str = "the objects here are encrypted: to read them, pass the private key of one of their \
                            recipients with `--identity FILE`; a node that writes here needs the same `encrypt` in its \
@@ -21,32 +24,37 @@ const OTHER_IDENTITY: &str = "no key in the file of `--identity` opens the objec
                               recipients: add the private key of one of them to that file";
 
 impl EncryptedDestination {
-    /// Finds the keys for the names of histories: each object contains that of its history. Returns whether it looked
-    /// for any.
+    /// Finds the keys for the names of the `listed` objects: each object contains its own. The newest are asked first,
+    /// and usually one key fits all.
     ///
-    /// A history for other recipients is an error only if no later one of its database can be read. After the loss of a
-    /// private key, a new cluster continues next to it. If the listed `prefix` is that of many databases, one that can
-    /// be read is enough: the others fail when they are used.
-    pub(super) async fn learn(&self, unknown: Unknown, prefix: &str) -> Result<bool, DestinationError> {
-        let Some((first, _)) = unknown.first_key_value() else { return Ok(false) };
-        let identities = match &self.identities {
-            Some(identities) => identities,
-            // A node needs no more of another cluster's history than its name.
-            None if self.recipients.is_some() => return Ok(false),
-            None => return Err(self.locked(format!("read {}", first.0), NO_IDENTITY)),
-        };
-        let histories: Vec<History> = unknown.keys().cloned().collect();
-        let new: Vec<_> = unknown.into_iter().filter(|(history, _)| !self.names.is_locked(history)).collect();
-        let has_new = !new.is_empty();
-        let finding = new.into_iter().map(|(history, objects)| self.find_key(identities, history, objects));
-        stream::iter(finding).buffer_unordered(AT_ONCE).try_collect::<()>().await?;
-        if !prefix.contains("/@") && self.names.has_found_any() {
-            return Ok(has_new);
+    /// Objects for other recipients are an error only if no later ones of their database can be read. After the loss of
+    /// a private key, a new cluster continues with a snapshot. If the listed `prefix` is that of many databases, one
+    /// that can be read is enough: the others fail when they are used.
+    pub(super) async fn learn(&self, listed: &[ListedObject], prefix: &str) -> Result<(), DestinationError> {
+        // A node needs no more of what it cannot read than its name.
+        if self.identities.is_none() && self.recipients.is_some() {
+            return Ok(());
         }
-        match histories.iter().find(|history| self.names.is_locked(history) && !self.names.has_found_later(history)) {
-            Some((database, lineage)) => Err(self.locked(format!("read {database}/@{lineage}"), OTHER_IDENTITY)),
-            None => Ok(has_new),
+        let mut unknown: BTreeMap<Batch, Vec<&str>> = BTreeMap::new();
+        for object in listed {
+            if let Stored::Foreign(_, batch) = self.names.read(&object.name) {
+                unknown.entry(batch).or_default().push(&object.name);
+            }
         }
+        let mut locked = None;
+        for (batch, objects) in unknown.iter().rev() {
+            let action = || format!("read {}", batch.0);
+            let identities = self.identities.as_ref().ok_or_else(|| self.locked(action(), NO_IDENTITY))?;
+            let is_unknown = |stored: &&str| matches!(self.names.read(stored), Stored::Foreign(..));
+            if !self.names.is_locked(batch) && self.names.keys(&batch.0).len() < MAX_KEYS {
+                let tried = objects.iter().copied().filter(is_unknown).take(TRIED).collect();
+                self.find_key(identities, batch.clone(), tried).await?;
+            }
+            if self.names.is_locked(batch) && !self.names.has_found_from(batch) {
+                locked = Some(self.locked(action(), OTHER_IDENTITY));
+            }
+        }
+        locked.filter(|_| prefix.contains("/@") || !self.names.has_found_any()).map_or(Ok(()), Err)
     }
 
     fn locked(&self, action: String, cause: &'static str) -> DestinationError {
@@ -56,23 +64,23 @@ impl EncryptedDestination {
     async fn find_key(
         &self,
         identities: &Identities,
-        history: History,
-        objects: Vec<String>,
+        batch: Batch,
+        objects: Vec<&str>,
     ) -> Result<(), DestinationError> {
         // One such object may be damaged, so the others are tried too.
         let mut newer = None;
         for stored in objects {
-            let beginning = match self.inner.read(&stored, 0, HEADER_BYTES as u64).await {
+            let beginning = match self.inner.read(stored, 0, HEADER_BYTES as u64).await {
                 Err(DestinationError::NotFound { .. }) => continue,
                 read => read?,
             };
             match Opened::new(&beginning, Opener::Identities(identities)) {
                 Ok(opened) => {
-                    self.names.learn(history, opened.names);
+                    self.names.learn(batch, opened.names);
                     return Ok(());
                 }
                 Err(NotOpened::OtherRecipients) => {
-                    self.names.lock_out(history);
+                    self.names.lock_out(batch);
                     return Ok(());
                 }
                 Err(cause @ NotOpened::Newer) => newer = Some(self.refused(&format!("read {stored}"), cause)),
@@ -90,9 +98,6 @@ impl EncryptedDestination {
         length: u64,
     ) -> Option<Result<Bytes, DestinationError>> {
         let opener = self.opener_of(name)?;
-        if history_of(name).is_some_and(|history| self.names.is_locked(&history)) {
-            return Some(Err(self.refused(&format!("read {name}"), NotOpened::OtherRecipients)));
-        }
         for stored in self.names.candidates(name) {
             match self.read_encrypted(opener, &stored, offset, length).await {
                 Err(DestinationError::NotFound { .. }) => {}

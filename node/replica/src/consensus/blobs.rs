@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt, stream};
 use seawall_host::probe::sometimes;
 use seawall_host::time;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::{MAX_PART_BYTES, v1};
 use tonic::{Code, Status};
 
@@ -117,9 +117,10 @@ pub(super) async fn fetch_all(
     let Some(blobs) = blobs else { return Ok(()) };
     // One at a time, because a peer copies an image on its disk before it sends it.
     for (name, database) in cluster.databases() {
-        let (lineage, txid) = (Lineage(database.head.lineage), Txid(database.head.txid));
-        if txid > blobs.folded(name, lineage) {
-            fetch_image(&RequiredState { database: name.clone(), lineage, txid }, sources, blobs, |_| Ok(())).await?;
+        let (incarnation, txid) = (Incarnation(database.head.incarnation), Txid(database.head.txid));
+        if txid > blobs.folded(name, incarnation) {
+            fetch_image(&RequiredState { database: name.clone(), incarnation, txid }, sources, blobs, |_| Ok(()))
+                .await?;
         }
     }
     Ok(())
@@ -153,7 +154,7 @@ async fn pull_from(
     accept: impl Fn(&v1::Head) -> Result<(), String>,
 ) -> io::Result<()> {
     let fits = |blob: &v1::Blob| {
-        let head = blob.head.as_ref().filter(|head| head.lineage == need.lineage.0 && head.txid >= need.txid.0);
+        let head = blob.head.as_ref().filter(|head| head.incarnation == need.incarnation.0 && head.txid >= need.txid.0);
         blob.database == need.database.as_str() && head.is_some()
     };
     let listed = list(peer, envelope.clone(), vec![need.clone()]).await?;
@@ -166,7 +167,7 @@ async fn pull_from(
 async fn list(peer: &mut Peer, envelope: v1::Envelope, needs: Vec<RequiredState>) -> io::Result<Vec<v1::Blob>> {
     let needs = needs.into_iter().map(|need| v1::BlobNeed {
         database: need.database.to_string(),
-        lineage: need.lineage.0,
+        incarnation: need.incarnation.0,
         txid: need.txid.0,
     });
     let request = v1::ListBlobsRequest { envelope: Some(envelope), needs: needs.collect() };

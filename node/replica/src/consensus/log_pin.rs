@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 use seawall_host::probe::mutant;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 
 use super::replica::Replica;
 use crate::store::log::LogFilePin;
@@ -45,20 +45,21 @@ impl Replica {
         LogPin { replica: self.clone(), name: name.clone(), pin: Mutex::new(pin) }
     }
 
-    /// The newest lineage of a database, and the first log entry that has `from` or a later transaction.
-    fn first_needed(&self, name: &DatabaseName, from: Txid) -> (Lineage, u64) {
-        let (lineage, open, next) = {
+    /// The incarnation of a database, and the first log entry that has `from` or a later transaction.
+    fn first_needed(&self, name: &DatabaseName, from: Txid) -> (Incarnation, u64) {
+        let (incarnation, open, next) = {
             let inner = self.parts.live.lock();
             let database = inner.cluster.databases().get(name);
             let open =
                 database.and_then(|database| database.open.as_ref()).and_then(|open| open.entries.first().copied());
             let next = inner.last_applied.map_or(0, |id| id.index + 1);
-            (database.map_or(1, |database| database.head.lineage), open, next)
+            (database.map_or(1, |database| database.head.incarnation), open, next)
         };
-        let covering = self.parts.live.positions.segments(name, Lineage(lineage), Txid(from.0.saturating_sub(1)), 1);
+        let covering =
+            self.parts.live.positions.segments(name, Incarnation(incarnation), Txid(from.0.saturating_sub(1)), 1);
         // A transaction in parts is needed from its first part on.
         let open = open.filter(|_| !mutant("open-transaction-not-pinned"));
         let index = covering.first().and_then(|record| record.entries.first().copied()).or(open).unwrap_or(next);
-        (Lineage(lineage), index)
+        (Incarnation(incarnation), index)
     }
 }

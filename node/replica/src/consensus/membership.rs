@@ -13,7 +13,7 @@ use seawall_host::probe::sometimes;
 use seawall_host::task::JoinHandle;
 use seawall_host::{task, time};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1;
 use tonic::Code;
 
@@ -158,8 +158,10 @@ impl Replica {
                 for holding in answer.databases {
                     let name = holding.database.parse::<DatabaseName>().map_err(|error| error.to_string())?;
                     let (image, held_after) = (Txid(holding.image), Txid(holding.held_after));
-                    held.databases
-                        .insert(name, ReportedDatabase { lineage: Lineage(holding.lineage), image, held_after });
+                    held.databases.insert(
+                        name,
+                        ReportedDatabase { incarnation: Incarnation(holding.incarnation), image, held_after },
+                    );
                 }
                 match last {
                     // Each page must start after the last, or this would never end.

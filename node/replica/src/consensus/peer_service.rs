@@ -271,10 +271,10 @@ impl Peer for PeerService {
                 let database = database.map_err(|error: seawall_proto::database_name::InvalidDatabaseName| {
                     Status::invalid_argument(error.to_string())
                 })?;
-                let (lineage, txid) = (need.lineage, need.txid);
+                let (incarnation, txid) = (need.incarnation, need.txid);
                 Ok(RequiredState {
                     database,
-                    lineage: seawall_proto::position::Lineage(lineage),
+                    incarnation: seawall_proto::position::Incarnation(incarnation),
                     txid: seawall_proto::position::Txid(txid),
                 })
             })

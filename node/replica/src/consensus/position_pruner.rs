@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 
 use super::live_state::LiveState;
 use crate::store::position_log::PositionLogError;
@@ -61,19 +61,19 @@ impl PositionPruner {
             let inner = live.lock();
             let known = inner.cluster.databases().get(name).map(|database| {
                 let head = &database.head;
-                (Lineage(head.lineage), database.floor().unwrap_or(Txid::NONE), Txid(head.txid))
+                (Incarnation(head.incarnation), database.floor().unwrap_or(Txid::NONE), Txid(head.txid))
             });
-            (known, inner.cluster.removed_lineages(name))
+            (known, inner.cluster.removed_incarnations(name))
         };
         let mut more = false;
-        if let Some((lineage, floor, head)) = known {
-            more |= floor > Txid::NONE && live.positions.prune(name, lineage, floor, held_from).await?;
-            more |= old > 0 && live.positions.prune(name, lineage, head, old).await?;
+        if let Some((incarnation, floor, head)) = known {
+            more |= floor > Txid::NONE && live.positions.prune(name, incarnation, floor, held_from).await?;
+            more |= old > 0 && live.positions.prune(name, incarnation, head, old).await?;
         }
-        for lineage in removed {
-            while live.positions.prune(name, lineage, Txid(u64::MAX), u64::MAX).await? {}
+        for incarnation in removed {
+            while live.positions.prune(name, incarnation, Txid(u64::MAX), u64::MAX).await? {}
             // The last records may not be stored yet.
-            more |= !live.positions.segments(name, lineage, Txid::NONE, 1).is_empty();
+            more |= !live.positions.segments(name, incarnation, Txid::NONE, 1).is_empty();
         }
         Ok(more)
     }

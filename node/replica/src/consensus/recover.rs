@@ -9,27 +9,26 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use openraft::entry::RaftEntry;
 use prost::Message;
+use seawall_history::{Ancestry, State};
 use seawall_host::disk::{self, LockGuard};
-use seawall_host::time::{self, UnixMillis};
+use seawall_host::time::{self};
 use seawall_proto::cluster_uuid::Uuid;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::Txid;
+use seawall_proto::position::Position;
 use seawall_proto::{cluster_uuid, v1};
 
 use super::identity::Identity;
 use super::log_adapter::{decode_head, encode};
 use super::network::{Network, Purpose};
-use super::skip::{SkipError, skip_past};
 use super::snapshot::{self, SnapshotFile};
 use super::start::{ConsensusOptions, StartError, lock, refuse_dismissed};
-use super::types::{self, Entry, EntryPayload, Payload, Request};
+use super::types::{self, Entry, EntryPayload};
 use super::{wire, witness};
 use crate::membership::{Answer, Member};
-use crate::state::{Applied, ClusterState};
+use crate::state::ClusterState;
 use crate::store::log::{LogEntry, LogFile, LogId};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -50,16 +49,6 @@ pub enum RecoverError {
          .0.display()
     )]
     Witness(PathBuf),
-    /// The txids that a destination has used cannot be skipped.
-    #[error("cannot continue `{database}` after what {destination} has: {cause}")]
-    Skip {
-        /// The database.
-        database: DatabaseName,
-        /// The destination.
-        destination: String,
-        /// Why not.
-        cause: SkipError,
-    },
     /// It was recovered too often.
     #[error("the cluster was already recovered 65535 times: start a new one")]
     TooOften,
@@ -74,17 +63,6 @@ pub(super) fn only_member(raft_id: u64, member: types::Member, id: LogId) -> io:
     let membership = types::Membership::new(vec![BTreeSet::from([raft_id])], nodes);
     let membership = membership.map_err(|error| io::Error::other(error.to_string()))?;
     encode(Entry::new(id.into(), EntryPayload::Membership(membership)))
-}
-
-/// Transactions that a destination has and the node lacks.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Taken {
-    /// The database.
-    pub database: DatabaseName,
-    /// The destination, by its configured name.
-    pub destination: String,
-    /// The last transaction there, in the node's lineage.
-    pub last: Txid,
 }
 
 /// What a stopped node has of its cluster.
@@ -184,6 +162,13 @@ impl Survivor {
         self.state.databases().iter().map(|(name, database)| (name, &database.head))
     }
 
+    /// The newest state of `database`, with what led to it; `None` before its first transaction.
+    pub fn state_of(&self, database: &DatabaseName) -> Option<State> {
+        let database = self.state.databases().get(database).filter(|it| it.head.txid > 0)?;
+        let Position { txid, checksum } = Position::from(&database.head);
+        Some(State { ancestry: Ancestry::of(&database.generation, txid), checksum: Some(checksum) })
+    }
+
     /// The voters, by Raft id: one set, or two during a joint change.
     pub fn voters(&self) -> &[BTreeSet<u64>] {
         self.membership.get_joint_config()
@@ -237,80 +222,24 @@ impl Survivor {
         Ok(Answer::Member(last.map(|id| wire::read_log_id(&id).into())))
     }
 
-    /// Makes this node the only member of the `cluster` with [that uuid](Self::uuid_after), and continues each database
-    /// after the transactions that destinations already have, given by `taken`. Durable when this returns.
+    /// Makes this node the only member of the `cluster` with [that uuid](Self::uuid_after). Durable when
+    /// this returns.
     ///
     /// # Errors
     /// [`RecoverError`]. Nothing is changed then, except perhaps after an I/O error.
-    pub fn recover(self, cluster: Uuid, taken: &[Taken]) -> BoxFuture<'_, Result<(), RecoverError>> {
-        Box::pin(self.carry_out(cluster, taken))
+    pub fn recover(self, cluster: Uuid) -> BoxFuture<'static, Result<(), RecoverError>> {
+        Box::pin(self.carry_out(cluster))
     }
 
-    async fn carry_out(mut self, cluster: Uuid, taken: &[Taken]) -> Result<(), RecoverError> {
+    async fn carry_out(self, cluster: Uuid) -> Result<(), RecoverError> {
         let vote = self.log.state().vote.and_then(|vote| v1::Vote::decode(vote).ok()).unwrap_or_default();
         // As if this node had been elected once more: no other entry ever had these ids.
         let term = vote.term.max(self.last.term) + 1;
         let vote = v1::Vote { term, node_id: self.raft_id(), committed: true };
-        let mut next = LogId { term, node: self.raft_id(), index: self.last.index + 1 };
-        let mut entries = vec![only_member(self.raft_id(), self.own.clone(), next)?];
-        for (command, payload) in self.continue_after(taken)? {
-            next.index += 1;
-            let len = u32::try_from(payload.len()).unwrap_or(u32::MAX);
-            let refused = match self.state.apply(&command, next.index, len).applied {
-                Applied::Refused { message, .. } => Some(message),
-                _ => None,
-            };
-            if let Some(message) = refused {
-                return Err(io::Error::other(message).into());
-            }
-            let payload = if payload.is_empty() { Payload::Empty } else { Payload::Bytes(payload) };
-            entries.push(encode(Entry::new(next.into(), EntryPayload::Normal(Request { command, payload })))?);
-        }
+        let next = LogId { term, node: self.raft_id(), index: self.last.index + 1 };
+        let entries = vec![only_member(self.raft_id(), self.own.clone(), next)?];
         self.log.save_together(entries, vote.encode_to_vec().into(), cluster).await?;
         self.log.close().await?;
         Ok(())
-    }
-
-    /// A txid must never name two states, not even at a destination that is ahead of this node. So the node skips
-    /// the txids that the destination has. Once an agent is back, the destination gets everything since as one object,
-    /// which spans them.
-    fn continue_after(&self, taken: &[Taken]) -> Result<Vec<(v1::Command, Bytes)>, RecoverError> {
-        // A database that was never shipped has no state to continue from.
-        let is_ahead = |one: &&Taken| {
-            self.state.databases().get(&one.database).is_some_and(|it| (1..one.last.0).contains(&it.head.txid))
-        };
-        let mut furthest: BTreeMap<&DatabaseName, &Taken> = BTreeMap::new();
-        for one in taken.iter().filter(is_ahead) {
-            let before = furthest.entry(&one.database).or_insert(one);
-            if one.last > before.last {
-                *before = one;
-            }
-        }
-        let mut commands = Vec::new();
-        for one in taken.iter().filter(is_ahead) {
-            let Some(database) = self.state.databases().get(&one.database) else { continue };
-            let head = furthest[&one.database].last.next().0;
-            let known = database.destinations.get(&one.destination);
-            let known = known.filter(|known| known.lineage == database.head.lineage);
-            let detached = v1::DestinationProgress {
-                database: one.database.to_string(),
-                destination: one.destination.clone(),
-                lineage: database.head.lineage,
-                watermark: known.map_or(0, |known| known.watermark),
-                detached: true,
-                ahead: Some(v1::Ahead { txid: one.last.0, head, epoch: database.epoch.0 }),
-                ..v1::DestinationProgress::default()
-            };
-            let progress = v1::ProgressCommand { destinations: vec![detached], ..v1::ProgressCommand::default() };
-            let command = v1::Command { command: Some(v1::command::Command::Progress(progress)) };
-            commands.push((command, Bytes::new()));
-        }
-        for (name, one) in furthest {
-            let Some(database) = self.state.databases().get(name) else { continue };
-            let skip = skip_past(name, (&database.head, database.epoch), one.last, UnixMillis::now());
-            let (database, destination) = (name.clone(), one.destination.clone());
-            commands.extend(skip.map_err(|cause| RecoverError::Skip { database, destination, cause })?);
-        }
-        Ok(commands)
     }
 }

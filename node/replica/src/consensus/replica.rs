@@ -12,7 +12,7 @@ use openraft::async_runtime::WatchReceiver;
 use seawall_host::time::UnixMillis;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1;
 
 use super::blobs::{self, BlobPeer};
@@ -21,15 +21,13 @@ use super::identity::Identity;
 use super::live_state::{Inner, LiveState};
 use super::network::Network;
 use super::payloads::Payloads;
-use super::propose_error::ProposeError;
 use super::proposer::{self, Outcome};
-use super::skip::skip_past;
 use super::space::{ClusterSpace, DiskSpace, voter_ids};
 use super::types::Member;
 use super::watch_membership::Dismissal;
 use super::{ConfiguredNode, Raft, holdings};
 use crate::state::{
-    Applied, ClusterView, DatabaseHead, DatabaseView, Leadership, MemberView, RemovedDatabase, Role, SegmentRecord,
+    ClusterView, DatabaseHead, DatabaseView, Leadership, MemberView, RemovedDatabase, Role, SegmentRecord,
 };
 use crate::store::image_blobs::{ImageBlobs, RequiredState};
 
@@ -70,7 +68,7 @@ impl Replica {
         let databases = inner.cluster.databases().iter();
         let heads = databases.map(|(name, database)| DatabaseHead {
             name: name.clone(),
-            lineage: Lineage(database.head.lineage),
+            incarnation: Incarnation(database.head.incarnation),
             txid: Txid(database.head.txid),
             agent_id: database.agent_id,
         });
@@ -107,33 +105,35 @@ impl Replica {
             head: database.head.clone(),
             is_arriving: database.open.is_some(),
             epoch: database.epoch,
-            forced_in: database.forced_in,
             agent_id: database.agent_id,
             agent_label: database.agent_label.clone(),
             claimed_at: database.claimed_at,
             file: database.file,
-            displaced_copy: database.displaced_copy,
             destinations: database.destinations.clone(),
             verifications: database.verifications.clone(),
-            origin: database.origin.clone(),
-            ages: database.ages.clone(),
+            generation: Arc::clone(&database.generation),
             removal: database.removal,
             name_key: database.name_key,
         })
     }
 
     /// Databases whose removal is due by `now_ms`, in milliseconds since 1970.
-    pub fn due_for_removal(&self, now_ms: i64) -> Vec<(DatabaseName, Lineage)> {
+    pub fn due_for_removal(&self, now_ms: i64) -> Vec<(DatabaseName, Incarnation)> {
         let inner = self.parts.live.lock();
         let databases = inner.cluster.databases().iter();
         let due = databases.filter(|(_, it)| it.removal.is_some_and(|removal| removal.due_ms <= now_ms));
-        due.map(|(name, it)| (name.clone(), Lineage(it.head.lineage))).collect()
+        due.map(|(name, it)| (name.clone(), Incarnation(it.head.incarnation))).collect()
     }
 
-    /// The key that encrypts the checksums in the names of a lineage's objects, also if the database was removed;
-    /// `None` until the cluster has agreed on one.
-    pub fn name_key(&self, name: &DatabaseName, lineage: Lineage) -> Option<[u8; 16]> {
-        self.parts.live.lock().cluster.name_key(name, lineage)
+    /// The key that encrypts the checksums in the names of a database's objects; `None` until the cluster has agreed on
+    /// one.
+    pub fn name_key(&self, name: &DatabaseName) -> Option<[u8; 16]> {
+        self.parts.live.lock().cluster.databases().get(name)?.name_key
+    }
+
+    /// The last removed database with this name, if its objects at the destinations are still to be deleted.
+    pub fn being_deleted(&self, name: &DatabaseName) -> Option<RemovedDatabase> {
+        self.parts.live.lock().cluster.being_deleted(name).cloned()
     }
 
     /// Removed databases, and which of them still have objects at destinations.
@@ -146,9 +146,9 @@ impl Replica {
         self.parts.live.lock().cluster.alerts().to_vec()
     }
 
-    /// The lineages of removed databases with this name.
-    pub fn removed_lineages(&self, name: &DatabaseName) -> Vec<Lineage> {
-        self.parts.live.lock().cluster.removed_lineages(name)
+    /// The incarnations of removed databases with this name.
+    pub fn removed_incarnations(&self, name: &DatabaseName) -> Vec<Incarnation> {
+        self.parts.live.lock().cluster.removed_incarnations(name)
     }
 
     /// Databases that changed since the last call with this counter, including removed ones; with 0, all databases.
@@ -182,8 +182,14 @@ impl Replica {
     }
 
     /// Position-log records of whole segments with `last > after`, ascending, at most `limit` of them.
-    pub fn segments(&self, name: &DatabaseName, lineage: Lineage, after: Txid, limit: usize) -> Vec<SegmentRecord> {
-        self.parts.live.positions.segments(name, lineage, after, limit)
+    pub fn segments(
+        &self,
+        name: &DatabaseName,
+        incarnation: Incarnation,
+        after: Txid,
+        limit: usize,
+    ) -> Vec<SegmentRecord> {
+        self.parts.live.positions.segments(name, incarnation, after, limit)
     }
 
     /// Makes it durable on this node that the log is committed up to `index`. So a restart applies the log that far
@@ -215,8 +221,8 @@ impl Replica {
 
     /// The txid after which this node's log file has every segment of a database's current history. An image of this
     /// state, or of a newer one, can be folded to the head.
-    pub fn held_after(&self, name: &DatabaseName, lineage: Lineage) -> Txid {
-        holdings::held_after(&self.parts.live, name, lineage)
+    pub fn held_after(&self, name: &DatabaseName, incarnation: Incarnation) -> Txid {
+        holdings::held_after(&self.parts.live, name, incarnation)
     }
 
     /// Replaces this node's image with another node's, which is folded at least to `need`.
@@ -233,7 +239,7 @@ impl Replica {
                 BlobPeer::all(members.nodes(), &self.parts.identity, &self.parts.network, inner.raft_status.leader)
             };
             let accept = |offered: &v1::Head| {
-                let own = self.checksum_at(&need.database, need.lineage, Txid(offered.txid));
+                let own = self.checksum_at(&need.database, need.incarnation, Txid(offered.txid));
                 if own.is_none_or(|own| own.0 == offered.checksum) {
                     return Ok(());
                 }
@@ -245,12 +251,12 @@ impl Replica {
 
     /// The checksum that the cluster agreed on for a state, if a segment ends there and the position log still has its
     /// record.
-    pub fn checksum_at(&self, name: &DatabaseName, lineage: Lineage, txid: Txid) -> Option<Checksum> {
+    pub fn checksum_at(&self, name: &DatabaseName, incarnation: Incarnation, txid: Txid) -> Option<Checksum> {
         let head = self.database(name)?.head;
-        if (head.lineage, head.txid) == (lineage.0, txid.0) {
+        if (head.incarnation, head.txid) == (incarnation.0, txid.0) {
             return Some(Checksum(head.checksum));
         }
-        let record = self.parts.live.positions.segments(name, lineage, Txid(txid.0.saturating_sub(1)), 1);
+        let record = self.parts.live.positions.segments(name, incarnation, Txid(txid.0.saturating_sub(1)), 1);
         record.first().filter(|record| record.last == txid).map(|record| record.checksum_after)
     }
 
@@ -264,24 +270,6 @@ impl Replica {
     /// resolves. The outcome resolves once the command is applied here.
     pub async fn submit(&self, command: v1::Command, payload: Bytes) -> Outcome {
         proposer::submit(&self.parts.raft, command, payload).await
-    }
-
-    /// Continues a database after txid `last`, as if nothing had changed until then (leader only). The transactions up
-    /// to there are at a destination, but the cluster has lost them.
-    ///
-    /// # Errors
-    /// [`ProposeError`], also for a [`SkipError`](super::SkipError).
-    pub async fn continue_after(&self, name: &DatabaseName, last: Txid) -> Result<(), ProposeError> {
-        let Some(view) = self.database(name).filter(|view| view.head.txid > 0) else { return Ok(()) };
-        let now = self.cluster_time().unwrap_or_else(UnixMillis::now);
-        let skip = skip_past(name, (&view.head, view.epoch), last, now);
-        let Some((command, payload)) = skip.map_err(|error| ProposeError::Unknown(error.to_string()))? else {
-            return Ok(());
-        };
-        match self.propose(command, payload).await? {
-            Applied::Refused { message, .. } => Err(ProposeError::Unknown(message)),
-            _ => Ok(()),
-        }
     }
 
     /// Waits until this node has applied the log up to `index`; returns false if that takes longer than `limit`.

@@ -7,18 +7,16 @@ use bytes::{Buf, Bytes};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::storage::Snapshot;
 use prost::Message;
-use seawall_host::disk;
-use seawall_host::task;
+use seawall_host::{disk, task};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1;
 use seawall_proto::version::refuse_newer;
 use tokio::sync::Mutex;
 
 use super::types::TypeConfig;
 use super::wire;
-use crate::state::SegmentRecord;
-use crate::state::{ClusterState, ManifestError, RemovedDatabase, decode_record, encode_record};
+use crate::state::{ClusterState, ManifestError, RemovedDatabase, SegmentRecord, decode_record, encode_record};
 use crate::store::log::LogId;
 use crate::store::position_log::PositionLog;
 
@@ -113,10 +111,10 @@ pub(super) async fn encode(
 /// Calls `see` with every record up to the heads, and the number of its database.
 fn for_each_record(cluster: &ClusterState, positions: &PositionLog, mut see: impl FnMut(u32, &SegmentRecord)) {
     for (number, (name, database)) in (0u32..).zip(cluster.databases()) {
-        let (lineage, head) = (Lineage(database.head.lineage), Txid(database.head.txid));
+        let (incarnation, head) = (Incarnation(database.head.incarnation), Txid(database.head.txid));
         let mut after = Txid::NONE;
         loop {
-            let records = positions.segments(name, lineage, after, RECORDS);
+            let records = positions.segments(name, incarnation, after, RECORDS);
             records.iter().filter(|record| record.last <= head).for_each(|record| see(number, record));
             after = records.last().map_or(after, |record| record.last);
             if records.len() < RECORDS || after >= head {

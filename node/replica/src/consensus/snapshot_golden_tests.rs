@@ -24,7 +24,7 @@ fn name() -> DatabaseName {
 
 fn record() -> SegmentRecord {
     SegmentRecord {
-        lineage: Lineage(3),
+        incarnation: Incarnation(3),
         epoch: Epoch(4),
         first: Txid(5),
         last: Txid(7),
@@ -34,13 +34,14 @@ fn record() -> SegmentRecord {
         page_size: PageSize::new(4096).unwrap(),
         page_count: 12,
         bytes: 600_000,
+        is_skip: true,
         entries: vec![80, 81],
     }
 }
 
 fn cluster() -> ClusterState {
     let head = v1::Head {
-        lineage: 3,
+        incarnation: 3,
         txid: 7,
         checksum: record().checksum_after.0,
         page_size: 4096,
@@ -49,7 +50,10 @@ fn cluster() -> ClusterState {
         wal: None,
     };
     let progress = v1::DestinationProgress { destination: "s3".to_owned(), watermark: 6, ..Default::default() };
+    let ancestry = vec![v1::Ancestor { generation: 0x6e1, txid: 7 }];
+    let generation = v1::Generation { id: 0x6e2, index: 70, ancestry, is_inherited: true, ..Default::default() };
     let database = v1::DatabaseManifest {
+        generation: Some(generation),
         name: name().to_string(),
         head: Some(head),
         epoch: 4,

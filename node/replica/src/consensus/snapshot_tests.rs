@@ -6,7 +6,7 @@ use crate::store::sled_kv::SledKv;
 
 fn record(txid: u64) -> SegmentRecord {
     SegmentRecord {
-        lineage: Lineage(1),
+        incarnation: Incarnation(1),
         epoch: Epoch(1),
         first: Txid(txid),
         last: Txid(txid),
@@ -16,6 +16,7 @@ fn record(txid: u64) -> SegmentRecord {
         page_size: PageSize::new(4096).unwrap(),
         page_count: 1,
         bytes: 100,
+        is_skip: false,
         entries: vec![txid + 100],
     }
 }
@@ -29,7 +30,7 @@ async fn a_manifest_does_not_grow_with_the_whole_history() {
     for txid in 1..=30 {
         positions.insert(&name, record(txid), txid + 100);
     }
-    let head = v1::Head { lineage: 1, txid: 25, ..v1::Head::default() };
+    let head = v1::Head { incarnation: 1, txid: 25, ..v1::Head::default() };
     let database = v1::DatabaseManifest { name: name.to_string(), head: Some(head), ..v1::DatabaseManifest::default() };
     let cluster = ClusterState::from_manifest(vec![database]).unwrap();
     for (held_from, expected) in [(0, 1..26), (111, 1..26), (112, 12..26), (200, 26..26)] {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use seawall_host::time::Instant;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid, show_txids};
+use seawall_proto::position::{Incarnation, Txid, show_txids};
 
 use super::goal::Goal;
 
@@ -19,8 +19,8 @@ const NOTED_FOR: Duration = Duration::from_secs(30);
 pub struct Exposed {
     /// The database.
     pub database: DatabaseName,
-    /// Their lineage.
-    pub lineage: Lineage,
+    /// Their incarnation.
+    pub incarnation: Incarnation,
     /// The newest transaction that a destination has.
     pub stored: Txid,
     /// The newest of all.
@@ -42,7 +42,7 @@ pub struct AwaitedUploads(BTreeMap<(u64, Goal), Noted>);
 
 struct Noted {
     at: Instant,
-    heads: BTreeMap<DatabaseName, (Lineage, Txid)>,
+    heads: BTreeMap<DatabaseName, (Incarnation, Txid)>,
 }
 
 impl AwaitedUploads {
@@ -50,12 +50,12 @@ impl AwaitedUploads {
     pub fn of(&mut self, operation: u64, goal: &Goal, mut exposed: Vec<Exposed>, now: Instant) -> Vec<Exposed> {
         self.0.retain(|_, noted| now - noted.at < NOTED_FOR);
         let noted = self.0.entry((operation, goal.clone())).or_insert_with(|| {
-            let heads = exposed.iter().map(|one| (one.database.clone(), (one.lineage, one.head)));
+            let heads = exposed.iter().map(|one| (one.database.clone(), (one.incarnation, one.head)));
             Noted { at: now, heads: heads.collect() }
         });
         exposed.retain(|one| {
             let head = noted.heads.get(&one.database);
-            head.is_some_and(|(lineage, head)| *lineage == one.lineage && *head > one.stored)
+            head.is_some_and(|(incarnation, head)| *incarnation == one.incarnation && *head > one.stored)
         });
         exposed
     }
@@ -73,7 +73,7 @@ mod tests {
 
     fn exposed(stored: u64, head: u64) -> Vec<Exposed> {
         let (stored, head) = (Txid(stored), Txid(head));
-        vec![Exposed { database: "app".parse().unwrap(), lineage: Lineage(1), stored, head }]
+        vec![Exposed { database: "app".parse().unwrap(), incarnation: Incarnation(1), stored, head }]
     }
 
     #[test]

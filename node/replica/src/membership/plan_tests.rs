@@ -1,5 +1,5 @@
 use proptest::prelude::*;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 
 use super::*;
 use crate::membership::Exposed;
@@ -32,7 +32,7 @@ fn cluster(voters: u64) -> MembershipView {
         newcomer: None,
         exposed: vec![Exposed {
             database: "app".parse().unwrap(),
-            lineage: Lineage(1),
+            incarnation: Incarnation(1),
             stored: Txid(6),
             head: Txid(9),
         }],

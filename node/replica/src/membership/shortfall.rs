@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 
 /// What the cluster has of one database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DatabaseNeed {
-    /// Its newest lineage.
-    pub lineage: Lineage,
+    /// Its incarnation.
+    pub incarnation: Incarnation,
     /// The newest state.
     pub head: Txid,
     /// The txid after which the leader's log has everything.
@@ -21,8 +21,8 @@ pub struct DatabaseNeed {
 /// What a node reports about one database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReportedDatabase {
-    /// The newest lineage that it knows.
-    pub lineage: Lineage,
+    /// The incarnation that it knows.
+    pub incarnation: Incarnation,
     /// How far its image is folded.
     pub image: Txid,
     /// The txid after which its log has everything.
@@ -51,7 +51,7 @@ pub fn shortfall(
 ) -> Shortfall {
     let mut shortfall = Shortfall::default();
     for (name, need) in needs {
-        let Some(held) = held.get(name).filter(|held| held.lineage == need.lineage) else {
+        let Some(held) = held.get(name).filter(|held| held.incarnation == need.incarnation) else {
             shortfall.missing.push(format!("{name}: the node does not know it yet"));
             continue;
         };
@@ -81,12 +81,12 @@ mod tests {
     fn shortfall_of(image: u64, held_after: u64, watermark: u64, leader_after: u64) -> Shortfall {
         let name: DatabaseName = "app".parse().unwrap();
         let need = DatabaseNeed {
-            lineage: Lineage(1),
+            incarnation: Incarnation(1),
             head: Txid(100),
             held_after: Txid(leader_after),
             watermarks: BTreeMap::from([("s3".to_owned(), Txid(watermark))]),
         };
-        let held = ReportedDatabase { lineage: Lineage(1), image: Txid(image), held_after: Txid(held_after) };
+        let held = ReportedDatabase { incarnation: Incarnation(1), image: Txid(image), held_after: Txid(held_after) };
         shortfall(&BTreeMap::from([(name.clone(), need)]), &BTreeMap::from([(name, held)]))
     }
 
@@ -109,12 +109,16 @@ mod tests {
     #[test]
     fn a_database_of_an_older_history_is_missing() {
         let name: DatabaseName = "app".parse().unwrap();
-        let need =
-            DatabaseNeed { lineage: Lineage(2), head: Txid::NONE, held_after: Txid::NONE, watermarks: BTreeMap::new() };
-        let held = ReportedDatabase { lineage: Lineage(1), image: Txid(9), held_after: Txid::NONE };
+        let need = DatabaseNeed {
+            incarnation: Incarnation(2),
+            head: Txid::NONE,
+            held_after: Txid::NONE,
+            watermarks: BTreeMap::new(),
+        };
+        let held = ReportedDatabase { incarnation: Incarnation(1), image: Txid(9), held_after: Txid::NONE };
         let needs = BTreeMap::from([(name.clone(), need)]);
         assert_eq!(shortfall(&needs, &BTreeMap::from([(name.clone(), held)])).missing.len(), 1);
-        let held = ReportedDatabase { lineage: Lineage(2), image: Txid::NONE, ..held };
+        let held = ReportedDatabase { incarnation: Incarnation(2), image: Txid::NONE, ..held };
         assert_eq!(shortfall(&needs, &BTreeMap::from([(name, held)])), Shortfall { held: 1, ..Shortfall::default() });
         assert_eq!(shortfall(&needs, &BTreeMap::new()).missing.len(), 1);
     }

@@ -1,5 +1,7 @@
 //! The result of a command.
 
+use std::sync::Arc;
+
 use seawall_proto::position::Epoch;
 use seawall_proto::v1;
 
@@ -12,6 +14,8 @@ pub enum Applied {
         epoch: Epoch,
         /// The head that it continues.
         head: v1::Head,
+        /// The generation in which it ships.
+        generation: Arc<v1::Generation>,
     },
     /// The claim was not granted: a commit or another claim came between the leader's judgement and the claim.
     Overtaken,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Epoch, Lineage};
+use seawall_proto::position::{Epoch, Incarnation};
 use seawall_proto::v1;
 use seawall_proto::v1::append_response::Reason;
 use seawall_proto::v1::command::Command;
@@ -20,7 +20,7 @@ pub struct ClusterState {
     /// Shared with copies of the state: a copy costs only what changes while it exists.
     pub(super) databases: BTreeMap<DatabaseName, Arc<DatabaseState>>,
     retired: BTreeMap<u64, u64>,
-    pub(super) removed: BTreeMap<(DatabaseName, Lineage), RemovedDatabase>,
+    pub(super) removed: BTreeMap<(DatabaseName, Incarnation), RemovedDatabase>,
     alerts: Vec<v1::NotedAlert>,
 }
 

@@ -17,6 +17,7 @@ fn claim(state: &ClusterState, agent_id: u64) -> v1::Command {
         database: "app".to_owned(),
         agent_id,
         agent_label: format!("host{agent_id}"),
+        incarnation: 1,
         judged: state.judged(&name()),
         ..v1::ClaimCommand::default()
     };
@@ -40,12 +41,11 @@ fn part(first: u64, last: u64, before: u64, after: u64) -> v1::SegmentPart {
 fn append(epoch: u64, stream: u64, part: v1::SegmentPart) -> v1::Command {
     let append = v1::AppendCommand {
         database: "app".to_owned(),
-        lineage: 1,
+        incarnation: 1,
         epoch,
         part: Some(part),
         payload_len: LEN,
         stream,
-        time_ms: 0,
     };
     v1::Command { command: Some(Command::Append(append)) }
 }
@@ -58,12 +58,83 @@ fn refusal(effect: &Effect) -> Option<Reason> {
 }
 
 #[test]
-fn first_claim_begins_lineage_one_and_the_next_raises_the_epoch() {
+fn the_first_claim_creates_the_database_and_the_next_raises_the_epoch() {
     let mut state = ClusterState::default();
-    let head = v1::Head { lineage: 1, ..v1::Head::default() };
-    assert_eq!(state.apply(&claim(&state, 7), 1, 0).applied, Applied::Claimed { epoch: Epoch(1), head: head.clone() });
-    assert_eq!(state.apply(&claim(&state, 8), 2, 0).applied, Applied::Claimed { epoch: Epoch(2), head });
+    let head = v1::Head { incarnation: 1, ..v1::Head::default() };
+    let claimed = |epoch| Applied::Claimed { epoch: Epoch(epoch), head: head.clone(), generation: Arc::default() };
+    assert_eq!(state.apply(&claim(&state, 7), 1, 0).applied, claimed(1));
+    assert_eq!(state.apply(&claim(&state, 8), 2, 0).applied, claimed(2));
     assert_eq!(state.databases()[&name()].agent_id, 8);
+}
+
+fn ancestry(generation: u64, txid: u64) -> Vec<v1::Ancestor> {
+    vec![v1::Ancestor { generation, txid }]
+}
+
+/// Grants a claim that begins `generation`.
+fn begin(state: &mut ClusterState, generation: v1::Generation) {
+    let mut command = claim(state, 1);
+    let Some(Command::Claim(claim)) = &mut command.command else { unreachable!() };
+    claim.generation = Some(generation);
+    state.apply(&command, 1, 0);
+}
+
+/// A new cluster, in which generation 8 has found txid 40 of generation 7, perhaps with the file's `checksum`.
+fn skipping(checksum: Option<u64>) -> ClusterState {
+    seawall_host::real::install();
+    let (mut state, skip) = (ClusterState::default(), v1::Skip { past: 40, checksum, ancestry: ancestry(7, 40) });
+    begin(&mut state, v1::Generation { id: 8, skip: Some(skip), ..v1::Generation::default() });
+    state
+}
+
+fn resync(first: u64, last: u64, before: u64, after: u64) -> v1::SegmentPart {
+    v1::SegmentPart { resync: true, ..part(first, last, before, after) }
+}
+
+#[test]
+fn a_skip_ends_just_after_the_found_state_or_at_it_if_the_file_is_unchanged() {
+    let is_accepted = |checksum, part| refusal(&skipping(checksum).apply(&append(1, 0, part), 2, LEN)).is_none();
+    for checksum in [None, Some(5)] {
+        for (last, after) in [1, 39, 40, 41, 42].into_iter().flat_map(|last| [(last, 5), (last, 6)]) {
+            let expected = last == 41 || (last, Some(after)) == (40, checksum);
+            assert_eq!(is_accepted(checksum, resync(1, last, 0, after)), expected, "{checksum:?} {last} {after}");
+            assert!(!is_accepted(checksum, part(1, last, 0, after)), "single transactions skip nothing");
+        }
+    }
+}
+
+#[test]
+fn a_file_that_turns_out_to_be_changed_in_its_last_part_does_not_get_the_found_txid() {
+    let mut state = skipping(Some(5));
+    let first = v1::SegmentPart { is_last: false, ..resync(1, 40, 0, 0) };
+    assert_eq!(refusal(&state.apply(&append(1, 0, first), 2, LEN)), None);
+    let last = |after| append(1, 0, v1::SegmentPart { part: 1, ..resync(1, 40, 0, after) });
+    assert_eq!(refusal(&state.clone().apply(&last(6), 3, LEN)), Some(Reason::Invalid));
+    assert_eq!(refusal(&state.apply(&last(5), 3, LEN)), None);
+}
+
+#[test]
+fn txids_are_skipped_once_and_then_the_found_state_is_an_ancestor() {
+    let mut state = skipping(None);
+    assert_eq!(ClusterState::from_manifest(state.to_manifest()).unwrap(), state);
+    assert!(state.apply(&append(1, 0, resync(1, 41, 0, 5)), 2, LEN).record.unwrap().1.is_skip);
+    let generation = &state.databases()[&name()].generation;
+    assert_eq!((&generation.ancestry, &generation.skip, generation.is_inherited), (&ancestry(7, 40), &None, true));
+    assert_eq!(refusal(&state.apply(&append(1, 0, resync(42, 43, 5, 6)), 3, LEN)), Some(Reason::Invalid));
+    assert!(!state.apply(&append(1, 0, resync(42, 42, 5, 6)), 4, LEN).record.unwrap().1.is_skip);
+}
+
+#[test]
+fn only_the_first_commit_of_a_generation_may_go_back_in_time() {
+    let mut state = ClusterState::default();
+    begin(&mut state, v1::Generation { id: 7, ..v1::Generation::default() });
+    state.apply(&append(1, 0, part(1, 1, 0, 1)), 2, LEN);
+    begin(&mut state, v1::Generation { id: 8, ancestry: ancestry(7, 1), ..v1::Generation::default() });
+    let times = [(2, 20), (3, 10)].map(|(txid, commit_time_ms)| {
+        let early = v1::SegmentPart { commit_time_ms, ..part(txid, txid, txid - 1, txid) };
+        state.apply(&append(2, 0, early), txid + 1, LEN).record.unwrap().1.commit_time_ms
+    });
+    assert_eq!(times, [20, 20]);
 }
 
 #[test]
@@ -169,7 +240,7 @@ fn commit_times_and_progress_only_rise() {
             destinations: vec![v1::DestinationProgress {
                 database: "app".to_owned(),
                 destination: "s3".to_owned(),
-                lineage: 1,
+                incarnation: 1,
                 watermark,
                 snapshot,
                 bytes_since_snapshot: bytes,
@@ -251,7 +322,7 @@ fn a_destination_is_detached_where_it_was_judged_and_until_it_gets_on() {
             destinations: vec![v1::DestinationProgress {
                 database: "app".to_owned(),
                 destination: "s3".to_owned(),
-                lineage: 1,
+                incarnation: 1,
                 watermark,
                 detached,
                 ..v1::DestinationProgress::default()
@@ -323,7 +394,7 @@ fn steered(mut commands: Vec<v1::Command>, steer: Vec<bool>) -> Vec<v1::Command>
 
 proptest! {
     #[test]
-    fn any_commands_leave_a_history_without_gap_or_fork(
+    fn any_commands_leave_one_history_without_gaps(
         commands in commands(),
         steer in prop::collection::vec(prop::bool::weighted(0.7), 200),
     ) {
@@ -338,7 +409,7 @@ proptest! {
                 epoch += 1;
             }
             if let Some((_, record)) = effect.record {
-                let (txid, checksum, time) = history.last().map_or((0, Checksum::EMPTY, 0), |last| {
+                let (txid, checksum, time) = history.last().map_or((0, Checksum::EMPTY, i64::MIN), |last| {
                     (last.last.0, last.checksum_after, last.commit_time_ms)
                 });
                 prop_assert_eq!(record.first.0, txid + 1);
@@ -364,12 +435,12 @@ proptest! {
 fn of_verifications_the_newest_counts_and_is_in_the_manifest() {
     let mut state = ClusterState::default();
     state.apply(&claim(&state, 1), 1, 0);
-    let found = |time_ms, lineage, text: &str| v1::Command {
+    let found = |time_ms, incarnation, text: &str| v1::Command {
         command: Some(Command::Progress(v1::ProgressCommand {
             verifications: vec![v1::VerificationResult {
                 database: "app".to_owned(),
                 destination: "s3".to_owned(),
-                lineage,
+                incarnation,
                 time_ms,
                 problems: 1,
                 text: text.to_owned(),

@@ -1,14 +1,15 @@
 //! The replicated state of one database.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use seawall_history::Ancestry;
 use seawall_host::probe::{mutant, sometimes};
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Epoch, Lineage, PageSize, Txid};
+use seawall_proto::position::{Epoch, Incarnation, PageSize, Txid};
 use seawall_proto::v1;
 use seawall_proto::v1::append_response::Reason;
 
-use super::ages::Ages;
 use super::open_segment::OpenSegment;
 use crate::state::{Applied, SegmentRecord};
 
@@ -21,21 +22,16 @@ const MAX_VERIFICATION_TEXT_BYTES: usize = 300;
 /// The state of a database after the applied log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DatabaseState {
-    /// Newest committed state; its lineage is the current one.
+    /// Newest committed state.
     pub head: v1::Head,
     /// The writer's fencing token.
     pub epoch: Epoch,
-    /// The epoch of the last claim with `--take-over`; 0 if there was none.
-    pub forced_in: Epoch,
     /// The agent that claimed it last; 0 once that agent has stopped cleanly.
     pub agent_id: u64,
     /// The label of that agent, for people.
     pub agent_label: String,
     /// The file that the agent ships, if known.
     pub file: Option<v1::FileId>,
-    /// The number of the copy that an old one with the same content has displaced, while its agent was away. It may come
-    /// back until the content changes. 0 if there is none.
-    pub displaced_copy: u64,
     /// Index of the log entry with the newest claim: no later append has an older epoch.
     pub claimed_at: u64,
     /// The parts of an incomplete segment that have arrived under the current epoch.
@@ -44,10 +40,8 @@ pub struct DatabaseState {
     pub destinations: BTreeMap<String, v1::DestinationProgress>,
     /// What the last verification of each destination found, by name.
     pub verifications: BTreeMap<String, v1::VerificationResult>,
-    /// Where its lineage comes from.
-    pub origin: v1::Origin,
-    /// When the cluster accepted its transactions.
-    pub ages: Ages,
+    /// The generation in which it is shipped.
+    pub generation: Arc<v1::Generation>,
     /// When it is to be removed, if at all.
     pub removal: Option<v1::Removal>,
     /// The key that encrypts the checksums in the names of its encrypted objects, once there are any. It never changes.
@@ -58,31 +52,16 @@ pub struct DatabaseState {
 struct Refusal(Reason, String);
 
 impl DatabaseState {
-    /// Creates a database for its first `claim`, with a new, empty lineage.
+    /// Creates a database for its first `claim`.
     pub(super) fn begin(claim: &v1::ClaimCommand) -> Self {
-        // Before lineages were unique, each first one was 1.
-        let lineage = claim.lineage.max(1);
         Self {
-            head: v1::Head { lineage, ..v1::Head::default() },
-            origin: v1::Origin {
-                parent: claim.noted,
-                noted_txid: claim.noted_txid,
-                cluster: shorten(&claim.cluster, MAX_LABEL_BYTES).to_owned(),
-                agent_label: shorten(&claim.agent_label, MAX_LABEL_BYTES).to_owned(),
-                time_ms: Lineage(lineage).began_ms(),
-                reason: "the cluster did not know the database".to_owned(),
-                copy: claim.file.map_or(0, |file| file.copy),
-                is_chosen: claim.is_chosen,
-                ..v1::Origin::default()
-            },
-            ages: Ages::default(),
+            head: v1::Head { incarnation: claim.incarnation, ..v1::Head::default() },
+            generation: Arc::default(),
             name_key: None,
             epoch: Epoch(0),
-            forced_in: Epoch(0),
             agent_id: 0,
             agent_label: String::new(),
             file: None,
-            displaced_copy: 0,
             claimed_at: 0,
             open: None,
             destinations: BTreeMap::new(),
@@ -94,23 +73,18 @@ impl DatabaseState {
     /// Grants the database to an agent. The epoch grows, so that appends of older claims are refused from now on.
     pub(super) fn claim(&mut self, command: &v1::ClaimCommand, index: u64) -> Applied {
         self.epoch = Epoch(self.epoch.0 + 1);
-        if command.is_forced {
-            self.forced_in = self.epoch;
+        if let Some(generation) = &command.generation {
+            self.generation = Arc::new(v1::Generation { index, ..generation.clone() });
         }
         self.agent_id = command.agent_id;
         self.agent_label = shorten(&command.agent_label, MAX_LABEL_BYTES).to_owned();
-        self.displaced_copy = command.displaced_copy;
         self.file = command.file;
         self.claimed_at = index;
-        // Until the first transaction, another file may come. One that was claimed before has this lineage in its note.
-        if self.head.txid == 0 && command.provenance.as_ref().is_none_or(|file| file.lineage != self.head.lineage) {
-            self.origin.provenance.clone_from(&command.provenance);
-        }
         if self.open.take().is_some() {
             sometimes("transaction in parts cut off by a claim");
         }
         self.removal = None;
-        Applied::Claimed { epoch: self.epoch, head: self.head.clone() }
+        Applied::Claimed { epoch: self.epoch, head: self.head.clone(), generation: Arc::clone(&self.generation) }
     }
 
     /// Records that the agent has stopped cleanly. Ignores an agent that has lost the database to another, and an
@@ -145,8 +119,8 @@ impl DatabaseState {
             let message = format!("epoch {} is not the current one, {}", command.epoch, self.epoch);
             return Err(Refusal(Reason::Fenced, message));
         }
-        if command.lineage != self.head.lineage {
-            let message = format!("lineage {} is not the current one, {}", command.lineage, self.head.lineage);
+        if command.incarnation != self.head.incarnation {
+            let message = "the database was removed, and has come again".to_owned();
             return Err(Refusal(Reason::NotAdjacent, message));
         }
         if command.payload_len != payload_len {
@@ -180,7 +154,6 @@ impl DatabaseState {
             self.open = Some(open);
             return Ok(None);
         }
-        self.ages.agreed(open.last, command.time_ms);
         Ok(Some(self.close(open, command.epoch, part)))
     }
 
@@ -197,34 +170,45 @@ impl DatabaseState {
             let message = format!("it begins at checksum {before}, but the head has {head}");
             return Err(Refusal(Reason::NotAdjacent, message));
         }
-        if part.last < part.first || (part.resync && part.last != part.first) {
+        if part.last < part.first || !self.may_end(part) {
             let message = format!("its range of transactions, {}-{}, is invalid", part.first, part.last);
             return Err(Refusal(Reason::Invalid, message));
         }
         Ok(())
     }
 
+    /// Whether a segment may end where `part` says. A resync skips exactly the txids that its claim has named.
+    fn may_end(&self, part: &v1::SegmentPart) -> bool {
+        let Some(skip) = &self.generation.skip else { return !part.resync || part.last == part.first };
+        let is_unchanged = skip.checksum.is_some_and(|checksum| !part.is_last || checksum == part.checksum_after);
+        part.resync && (skip.past.checked_add(1) == Some(part.last) || part.last == skip.past && is_unchanged)
+    }
+
     /// Makes a complete segment the new head.
     fn close(&mut self, open: OpenSegment, epoch: u64, part: &v1::SegmentPart) -> SegmentRecord {
+        let floor = if has_committed(&self.generation, &self.head) { self.head.commit_time_ms } else { i64::MIN };
         let record = SegmentRecord {
-            lineage: Lineage(self.head.lineage),
+            incarnation: Incarnation(self.head.incarnation),
             epoch: Epoch(epoch),
             first: open.first,
             last: open.last,
             checksum_before: Checksum(self.head.checksum),
             checksum_after: Checksum(part.checksum_after),
-            commit_time_ms: part.commit_time_ms.max(self.head.commit_time_ms),
+            commit_time_ms: part.commit_time_ms.max(floor),
             page_size: open.page_size,
             page_count: part.page_count,
             bytes: open.bytes,
+            is_skip: open.resync && open.first < open.last,
             entries: open.entries,
         };
         self.removal = None;
-        if record.checksum_after != record.checksum_before {
-            self.displaced_copy = 0;
+        if let Some(skip) = self.generation.skip.clone() {
+            sometimes("history continued from outside the cluster");
+            let generation = Arc::make_mut(&mut self.generation);
+            (generation.ancestry, generation.skip, generation.is_inherited) = (skip.ancestry, None, true);
         }
         self.head = v1::Head {
-            lineage: self.head.lineage,
+            incarnation: self.head.incarnation,
             txid: record.last.0,
             checksum: record.checksum_after.0,
             page_size: record.page_size.bytes(),
@@ -235,11 +219,11 @@ impl DatabaseState {
         record
     }
 
-    /// Records the progress of a destination. Within a lineage nothing decreases, and nothing passes the head. A
+    /// Records the progress of a destination. Nothing decreases, and nothing passes the head. A
     /// decision to detach the destination counts only while its watermark is the one that was judged, and a higher
     /// watermark ends it.
     pub(super) fn progress(&mut self, news: &v1::DestinationProgress) {
-        if news.lineage > self.head.lineage || (news.lineage == self.head.lineage && news.watermark > self.head.txid) {
+        if news.incarnation != self.head.incarnation || news.watermark > self.head.txid {
             return;
         }
         let known = self.destinations.get(&news.destination);
@@ -252,6 +236,7 @@ impl DatabaseState {
         let known = self.destinations.entry(news.destination.clone()).or_insert_with(|| v1::DestinationProgress {
             database: news.database.clone(),
             destination: news.destination.clone(),
+            incarnation: news.incarnation,
             ..v1::DestinationProgress::default()
         });
         if news.detached && mutant("detached-on-an-old-watermark") {
@@ -260,33 +245,33 @@ impl DatabaseState {
         if known.retention_due_ms == 0 {
             known.retention_due_ms = news.retention_due_ms;
         }
-        if news.lineage > known.lineage {
-            let (floors, retention_due_ms) = (std::mem::take(&mut known.floors), known.retention_due_ms);
-            *known = v1::DestinationProgress { floors, retention_due_ms, ..news.clone() };
-        } else if news.lineage == known.lineage {
-            if news.url_checksum != 0 {
-                known.url_checksum = news.url_checksum;
-            }
-            known.detached = (known.detached && news.watermark <= known.watermark) || news.detached;
-            known.ahead = news.ahead.or(known.ahead).filter(|_| known.detached);
-            known.held = news.held.or(known.held);
-            known.watermark = known.watermark.max(news.watermark);
-            known.newest_ms = known.newest_ms.max(news.newest_ms);
-            if known.oldest_ms == 0 {
-                known.oldest_ms = news.oldest_ms;
-            }
-            known.level_one = newer(known.level_one, news.level_one);
-            known.level_two = newer(known.level_two, news.level_two);
-            if news.snapshot > known.snapshot {
-                known.snapshot = news.snapshot;
-                known.snapshot_time_ms = news.snapshot_time_ms;
-                known.bytes_since_snapshot = news.bytes_since_snapshot;
-            } else if news.snapshot == known.snapshot {
-                known.bytes_since_snapshot = known.bytes_since_snapshot.max(news.bytes_since_snapshot);
-                known.snapshot_time_ms = known.snapshot_time_ms.max(news.snapshot_time_ms);
-            }
+        if news.url_checksum != 0 {
+            known.url_checksum = news.url_checksum;
+        }
+        known.detached = (known.detached && news.watermark <= known.watermark) || news.detached;
+        known.look = news.look.clone().or(known.look.take());
+        known.inherited = known.inherited.max(news.inherited);
+        known.watermark = known.watermark.max(news.watermark);
+        known.newest_ms = known.newest_ms.max(news.newest_ms);
+        if known.oldest_ms == 0 {
+            known.oldest_ms = news.oldest_ms;
+        }
+        known.level_one = newer(known.level_one, news.level_one);
+        known.level_two = newer(known.level_two, news.level_two);
+        if news.snapshot > known.snapshot {
+            known.snapshot = news.snapshot;
+            known.snapshot_time_ms = news.snapshot_time_ms;
+            known.bytes_since_snapshot = news.bytes_since_snapshot;
+        } else if news.snapshot == known.snapshot {
+            known.bytes_since_snapshot = known.bytes_since_snapshot.max(news.bytes_since_snapshot);
+            known.snapshot_time_ms = known.snapshot_time_ms.max(news.snapshot_time_ms);
         }
     }
+}
+
+/// Whether `head` is a commit of `generation`. Commit times never decrease within a generation.
+fn has_committed(generation: &v1::Generation, head: &v1::Head) -> bool {
+    head.txid > Ancestry::from(&generation.ancestry[..]).txid().0
 }
 
 /// The mark that is further. If both are equal, the one that says since when level 0 is beyond it.
@@ -302,7 +287,7 @@ impl DatabaseState {
     /// Records the result of a verification, if it is the newest for its destination.
     pub(super) fn verified(&mut self, news: &v1::VerificationResult) {
         let known = self.verifications.get(&news.destination);
-        if news.lineage > self.head.lineage || known.is_some_and(|known| known.time_ms >= news.time_ms) {
+        if news.incarnation != self.head.incarnation || known.is_some_and(|known| known.time_ms >= news.time_ms) {
             return;
         }
         let text = shorten(&news.text, MAX_VERIFICATION_TEXT_BYTES).to_owned();
@@ -311,10 +296,9 @@ impl DatabaseState {
     }
 }
 
-/// Whether a destination's watermark is still the one that was judged. A destination without progress in that lineage
-/// has none.
+/// Whether a destination's watermark is still the one that was judged. A destination without progress has none.
 fn is_as_judged(known: Option<&v1::DestinationProgress>, decree: &v1::DestinationProgress) -> bool {
-    let known = known.filter(|known| known.lineage == decree.lineage).map_or(0, |known| known.watermark);
+    let known = known.map_or(0, |known| known.watermark);
     known == decree.watermark || mutant("detached-on-an-old-watermark")
 }
 

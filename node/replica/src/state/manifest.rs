@@ -6,10 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::{DatabaseName, InvalidDatabaseName};
-use seawall_proto::position::{Epoch, InvalidPageSize, Lineage, PageSize, Txid};
+use seawall_proto::position::{Epoch, Incarnation, InvalidPageSize, PageSize, Txid};
 use seawall_proto::v1;
 
-use super::ages::Ages;
 use super::cluster::ClusterState;
 use super::database::DatabaseState;
 use super::open_segment::OpenSegment;
@@ -57,12 +56,10 @@ impl ClusterState {
             let database = DatabaseState {
                 head: manifest.head.ok_or_else(|| ManifestError::NoHead(name.clone()))?,
                 epoch: Epoch(manifest.epoch),
-                forced_in: Epoch(manifest.forced_in),
                 agent_id: manifest.agent_id,
                 agent_label: manifest.agent_label,
                 claimed_at: manifest.claimed_at,
                 file: manifest.file,
-                displaced_copy: manifest.displaced_copy,
                 open: manifest.open.map(open_segment).transpose()?,
                 destinations: manifest
                     .destinations
@@ -74,8 +71,7 @@ impl ClusterState {
                     .into_iter()
                     .map(|one| (one.destination.clone(), one))
                     .collect::<BTreeMap<_, _>>(),
-                origin: manifest.origin.unwrap_or_default(),
-                ages: Ages::from_marks(manifest.ages),
+                generation: Arc::new(manifest.generation.unwrap_or_default()),
                 removal: manifest.removal,
                 name_key: manifest.name_key[..].try_into().ok(),
             };
@@ -94,12 +90,10 @@ impl DatabaseState {
             name: name.to_string(),
             head: Some(self.head.clone()),
             epoch: self.epoch.0,
-            forced_in: self.forced_in.0,
             agent_id: self.agent_id,
             agent_label: self.agent_label.clone(),
             claimed_at: self.claimed_at,
             file: self.file,
-            displaced_copy: self.displaced_copy,
             open: self.open.as_ref().map(|open| v1::OpenSegment {
                 stream: open.stream,
                 first: open.first.0,
@@ -111,8 +105,7 @@ impl DatabaseState {
             }),
             destinations: self.destinations.values().cloned().collect(),
             verifications: self.verifications.values().cloned().collect(),
-            origin: Some(self.origin.clone()),
-            ages: self.ages.marks().to_vec(),
+            generation: Some(v1::Generation::clone(&self.generation)),
             removal: self.removal,
             name_key: self.name_key.map_or_else(Bytes::new, |key| Bytes::copy_from_slice(&key)),
         }
@@ -135,7 +128,7 @@ fn open_segment(open: v1::OpenSegment) -> Result<OpenSegment, ManifestError> {
 pub fn encode_record(record: &SegmentRecord, database: u32) -> v1::SegmentEntry {
     v1::SegmentEntry {
         database,
-        lineage: record.lineage.0,
+        incarnation: record.incarnation.0,
         epoch: record.epoch.0,
         first: record.first.0,
         last: record.last.0,
@@ -145,6 +138,7 @@ pub fn encode_record(record: &SegmentRecord, database: u32) -> v1::SegmentEntry 
         page_size: record.page_size.bytes(),
         page_count: record.page_count,
         bytes: record.bytes,
+        is_skip: record.is_skip,
         entries: record.entries.clone(),
     }
 }
@@ -158,7 +152,7 @@ pub fn decode_record(entry: v1::SegmentEntry) -> Result<SegmentRecord, ManifestE
         return Err(ManifestError::Record { first: entry.first, last: entry.last });
     }
     Ok(SegmentRecord {
-        lineage: Lineage(entry.lineage),
+        incarnation: Incarnation(entry.incarnation),
         epoch: Epoch(entry.epoch),
         first: Txid(entry.first),
         last: Txid(entry.last),
@@ -168,6 +162,7 @@ pub fn decode_record(entry: v1::SegmentEntry) -> Result<SegmentRecord, ManifestE
         page_size: PageSize::new(entry.page_size)?,
         page_count: entry.page_count,
         bytes: entry.bytes,
+        is_skip: entry.is_skip,
         entries: entry.entries,
     })
 }

@@ -1,7 +1,6 @@
 //! The replicated state, as pure values: what the log's commands mean. The same commands in the same order give the
 //! same state on every node; nothing here reads a clock, a disk or a random number.
 
-mod ages;
 mod applied;
 mod change_list;
 mod cluster;
@@ -13,7 +12,6 @@ mod retention;
 mod segment_record;
 mod view;
 
-pub use ages::Ages;
 pub use applied::Applied;
 pub use change_list::ChangeList;
 pub use cluster::{ClusterState, Effect};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use seawall_history::Ancestry;
 use seawall_host::probe::sometimes;
 use seawall_proto::database_name::{DatabaseName, InvalidDatabaseName};
-use seawall_proto::position::Lineage;
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1;
 use seawall_proto::v1::remove_command::Step;
 
@@ -16,38 +16,47 @@ use super::cluster::ClusterState;
 const REMEMBERED_MS: i64 = 90 * 24 * 3600 * 1000;
 
 /// A database that was removed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct RemovedDatabase {
     /// Its name. Another database may have it now.
     pub name: DatabaseName,
-    /// Its lineage.
-    pub lineage: Lineage,
+    /// Its incarnation.
+    pub incarnation: Incarnation,
     /// The cluster's time when it was removed, milliseconds since 1970.
     pub time_ms: i64,
     /// Whether its objects at the destinations still have to be deleted.
     pub at_destinations: bool,
-    /// The key that encrypts the checksums in the names of its encrypted objects, if there are any.
-    pub name_key: Option<[u8; 16]>,
+    /// Its last generation.
+    pub generation: Arc<v1::Generation>,
+    /// Its last transaction.
+    pub txid: Txid,
 }
 
 impl RemovedDatabase {
+    /// That of its last state.
+    pub fn ancestry(&self) -> Ancestry {
+        Ancestry::of(&self.generation, self.txid)
+    }
+
     pub(crate) fn to_message(&self) -> v1::RemovedDatabase {
         v1::RemovedDatabase {
             database: self.name.to_string(),
-            lineage: self.lineage.0,
+            incarnation: self.incarnation.0,
             time_ms: self.time_ms,
             at_destinations: self.at_destinations,
-            name_key: self.name_key.map_or_else(Bytes::new, |key| Bytes::copy_from_slice(&key)),
+            generation: Some(v1::Generation::clone(&self.generation)),
+            txid: self.txid.0,
         }
     }
 
     pub(crate) fn from_message(message: &v1::RemovedDatabase) -> Result<Self, InvalidDatabaseName> {
         Ok(Self {
             name: message.database.parse()?,
-            lineage: Lineage(message.lineage),
+            incarnation: Incarnation(message.incarnation),
             time_ms: message.time_ms,
             at_destinations: message.at_destinations,
-            name_key: message.name_key[..].try_into().ok(),
+            generation: Arc::new(message.generation.clone().unwrap_or_default()),
+            txid: Txid(message.txid),
         })
     }
 }
@@ -58,41 +67,37 @@ impl ClusterState {
         self.removed.values()
     }
 
-    /// The lineages of removed databases with this name.
-    pub(crate) fn removed_lineages(&self, name: &DatabaseName) -> Vec<Lineage> {
-        let all = (name.clone(), Lineage(0))..=(name.clone(), Lineage(u64::MAX));
-        self.removed.range(all).map(|((_, lineage), _)| *lineage).collect()
+    /// The incarnations of removed databases with this name.
+    pub(crate) fn removed_incarnations(&self, name: &DatabaseName) -> Vec<Incarnation> {
+        let all = (name.clone(), Incarnation(0))..=(name.clone(), Incarnation(u64::MAX));
+        self.removed.range(all).map(|((_, incarnation), _)| *incarnation).collect()
     }
 
-    /// The key that encrypts the checksums in the names of a lineage's objects, also if the database was removed.
-    /// For another cluster's lineage, it is the database's own, which may have been inherited from there.
-    pub fn name_key(&self, name: &DatabaseName, lineage: Lineage) -> Option<[u8; 16]> {
-        let database = self.databases.get(name);
-        let is_current = database.is_some_and(|database| database.head.lineage == lineage.0);
-        match self.removed.get(&(name.clone(), lineage)).filter(|_| !is_current) {
-            Some(removed) => removed.name_key,
-            None => database?.name_key,
-        }
+    /// The last removed database with this name, if its objects at the destinations are still to be deleted.
+    pub(crate) fn being_deleted(&self, name: &DatabaseName) -> Option<&RemovedDatabase> {
+        let all = (name.clone(), Incarnation(0))..=(name.clone(), Incarnation(u64::MAX));
+        self.removed.range(all).map(|(_, removed)| removed).rfind(|removed| removed.at_destinations)
     }
 
     /// Adds the removed databases of a snapshot.
     pub(crate) fn remember_removed(&mut self, removed: impl IntoIterator<Item = RemovedDatabase>) {
-        self.removed.extend(removed.into_iter().map(|it| ((it.name.clone(), it.lineage), it)));
+        self.removed.extend(removed.into_iter().map(|it| ((it.name.clone(), it.incarnation), it)));
     }
 
     /// Takes one step of a removal, or returns why it is refused.
     pub(super) fn remove(&mut self, command: &v1::RemoveCommand) -> Result<(), String> {
         let name: DatabaseName = command.database.parse().map_err(|error: InvalidDatabaseName| error.to_string())?;
-        let lineage = Lineage(command.lineage);
+        let incarnation = Incarnation(command.incarnation);
         if let Some(Step::Cleaned(_)) = command.step {
-            if let Some(removed) = self.removed.get_mut(&(name, lineage)) {
+            if let Some(removed) = self.removed.get_mut(&(name, incarnation)) {
                 removed.at_destinations = false;
             }
             return Ok(());
         }
-        let known = self.databases.get_mut(&name).filter(|database| database.head.lineage == lineage.0);
-        let database =
-            known.map(Arc::make_mut).ok_or_else(|| format!("there is no database `{name}` of lineage {lineage}"))?;
+        let known = self.databases.get_mut(&name).filter(|database| database.head.incarnation == incarnation.0);
+        let database = known
+            .map(Arc::make_mut)
+            .ok_or_else(|| format!("there is no database `{name}`, or it was removed and has come again"))?;
         match command.step {
             Some(Step::Schedule(removal)) => database.removal = Some(removal),
             Some(Step::Cancel(_)) => database.removal = None,
@@ -100,11 +105,18 @@ impl ClusterState {
                 let due = database.removal.filter(|removal| removal.due_ms <= time_ms);
                 let removal = due.ok_or_else(|| format!("`{name}` is not due for removal"))?;
                 sometimes("database removed");
-                let name_key = database.name_key;
+                let (generation, txid) = (Arc::clone(&database.generation), Txid(database.head.txid));
                 self.databases.remove(&name);
                 self.removed.retain(|_, it| it.at_destinations || it.time_ms.saturating_add(REMEMBERED_MS) > time_ms);
                 let at_destinations = removal.at_destinations;
-                self.remember_removed([RemovedDatabase { name, lineage, time_ms, at_destinations, name_key }]);
+                self.remember_removed([RemovedDatabase {
+                    name,
+                    incarnation,
+                    time_ms,
+                    at_destinations,
+                    generation,
+                    txid,
+                }]);
             }
             Some(Step::Cleaned(_)) | None => return Err("this node does not know this step of a removal".to_owned()),
         }
@@ -125,14 +137,15 @@ mod tests {
         state
     }
 
-    fn claim(state: &mut ClusterState, lineage: u64) {
+    fn claim(state: &mut ClusterState, incarnation: u64) {
         let judged = state.judged(&"app".parse().unwrap());
-        let claim = v1::ClaimCommand { database: "app".to_owned(), lineage, agent_id: 1, judged, ..Default::default() };
+        let claim =
+            v1::ClaimCommand { database: "app".to_owned(), incarnation, agent_id: 1, judged, ..Default::default() };
         state.apply(&v1::Command { command: Some(Command::Claim(claim)) }, 1, 0);
     }
 
     fn step(state: &mut ClusterState, step: Step) -> bool {
-        let remove = v1::RemoveCommand { database: "app".to_owned(), lineage: 7, step: Some(step) };
+        let remove = v1::RemoveCommand { database: "app".to_owned(), incarnation: 7, step: Some(step) };
         state.apply(&v1::Command { command: Some(Command::Remove(remove)) }, 2, 0).applied == Applied::Done
     }
 
@@ -150,7 +163,7 @@ mod tests {
         assert_eq!(state.databases().len(), 1);
         assert!(step(&mut state, Step::Remove(100)));
         assert!(state.databases().is_empty());
-        let removed: Vec<_> = state.removed().map(|it| (it.lineage.0, it.at_destinations)).collect();
+        let removed: Vec<_> = state.removed().map(|it| (it.incarnation.0, it.at_destinations)).collect();
         assert_eq!(removed, [(7, true)]);
         assert!(step(&mut state, Step::Cleaned(true)));
         assert!(state.removed().all(|it| !it.at_destinations));
@@ -175,27 +188,28 @@ mod tests {
         schedule(&mut state);
         assert!(step(&mut state, Step::Remove(100)));
         claim(&mut state, 8);
-        assert!(!step(&mut state, Step::Schedule(v1::Removal::default())), "of lineage 7");
-        assert_eq!(state.databases().values().map(|it| it.head.lineage).collect::<Vec<_>>(), [8]);
+        assert!(!step(&mut state, Step::Schedule(v1::Removal::default())), "of incarnation 7");
+        assert_eq!(state.databases().values().map(|it| it.head.incarnation).collect::<Vec<_>>(), [8]);
     }
 
     #[test]
     fn those_that_are_long_gone_are_forgotten_once_nothing_is_left_of_them() {
         seawall_host::real::install();
         let mut state = ClusterState::default();
-        for (lineage, cleaned) in [(1, true), (2, false)] {
+        for (incarnation, cleaned) in [(1, true), (2, false)] {
             let gone = RemovedDatabase {
                 name: "old".parse().unwrap(),
-                lineage: Lineage(lineage),
+                incarnation: Incarnation(incarnation),
                 time_ms: 0,
                 at_destinations: !cleaned,
-                name_key: None,
+                generation: Arc::default(),
+                txid: Txid(1),
             };
             state.remember_removed([gone]);
         }
         claim(&mut state, 7);
         schedule(&mut state);
         assert!(step(&mut state, Step::Remove(REMEMBERED_MS)));
-        assert_eq!(state.removed().map(|it| it.lineage.0).collect::<Vec<_>>(), [7, 2]);
+        assert_eq!(state.removed().map(|it| it.incarnation.0).collect::<Vec<_>>(), [7, 2]);
     }
 }

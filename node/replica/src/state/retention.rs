@@ -10,10 +10,7 @@ use super::database::DatabaseState;
 impl DatabaseState {
     /// The txid below which no destination keeps single transactions; `None` if one keeps them all.
     pub fn floor(&self) -> Option<Txid> {
-        let floor = |progress: &v1::DestinationProgress| {
-            let floors = progress.floors.iter().find(|floors| floors.lineage == self.head.lineage);
-            floors.map_or(0, |floors| floors.level_zero)
-        };
+        let floor = |progress: &v1::DestinationProgress| progress.floors.unwrap_or_default().level_zero;
         self.destinations.values().map(floor).min().filter(|floor| *floor > 0).map(Txid)
     }
 
@@ -24,24 +21,12 @@ impl DatabaseState {
     /// together rise together or not at all, because each was proven with the others.
     pub(super) fn decree_retention(&mut self, decree: &v1::RetentionDecree) {
         let Some(known) = self.destinations.get_mut(&decree.destination) else { return };
-        if decree.lineage != known.lineage {
+        if decree.incarnation != known.incarnation {
             return;
         }
         known.oldest_ms = known.oldest_ms.max(decree.oldest_ms);
-        for to in &decree.floors {
-            if !highest(known, to.lineage).is_some_and(|highest| is_within(to, &highest)) {
-                continue;
-            }
-            let at = known.floors.iter().position(|floors| floors.lineage >= to.lineage).unwrap_or(known.floors.len());
-            if known.floors.get(at).is_none_or(|floors| floors.lineage != to.lineage) {
-                known.floors.insert(at, v1::Floors { lineage: to.lineage, ..v1::Floors::default() });
-            }
-            let Some(floors) = known.floors.get_mut(at) else { continue };
-            let before = *floors;
-            *floors = raised(floors, to);
-            if *floors != before {
-                floors.decreed_ms = to.decreed_ms.max(before.decreed_ms);
-            }
+        if let Some(to) = decree.floors.filter(|to| is_within(to, &highest(known))) {
+            known.floors = Some(raised(&known.floors.unwrap_or_default(), &to));
         }
         // Newer objects may expire before those that the proposer saw.
         let mark = |mark: Option<v1::LevelMark>| mark.unwrap_or_default().txid;
@@ -68,7 +53,7 @@ pub fn is_below(floors: &v1::Floors, name: &ObjectName) -> bool {
         Level::Two => floors.level_two,
         Level::Snapshot => floors.snapshot,
     };
-    name.lineage.0 == floors.lineage && name.last.0 < floor
+    name.last.0 < floor
 }
 
 /// The higher floor of both at each level.
@@ -78,7 +63,6 @@ pub fn raised(floors: &v1::Floors, to: &v1::Floors) -> v1::Floors {
         level_one: floors.level_one.max(to.level_one),
         level_two: floors.level_two.max(to.level_two),
         snapshot: floors.snapshot.max(to.snapshot),
-        ..*floors
     }
 }
 
@@ -89,34 +73,18 @@ fn is_within(floors: &v1::Floors, highest: &v1::Floors) -> bool {
         && floors.snapshot <= highest.snapshot
 }
 
-/// How far the floors of a lineage may rise; `None` if the destination does not have the lineage yet.
-fn highest(known: &v1::DestinationProgress, lineage: u64) -> Option<v1::Floors> {
-    let every = v1::Floors {
-        lineage,
-        level_zero: u64::MAX,
-        level_one: u64::MAX,
-        level_two: u64::MAX,
-        snapshot: u64::MAX,
-        decreed_ms: 0,
-    };
-    if lineage > known.lineage {
-        return None;
-    }
-    if lineage < known.lineage {
-        // The lineage has ended, but it may only go once the newer one is there.
-        return (known.watermark > 0).then_some(every);
-    }
+/// How far the floors may rise.
+fn highest(known: &v1::DestinationProgress) -> v1::Floors {
     if mutant("floor-past-the-last-snapshot") {
-        return Some(every);
+        return v1::Floors { level_zero: u64::MAX, level_one: u64::MAX, level_two: u64::MAX, snapshot: u64::MAX };
     }
     let (one, two) = (known.level_one.unwrap_or_default().txid, known.level_two.unwrap_or_default().txid);
-    Some(v1::Floors {
+    v1::Floors {
         level_zero: known.snapshot.max(two).max(one) + 1,
         level_one: known.snapshot.max(two) + 1,
         level_two: known.snapshot + 1,
         snapshot: known.snapshot,
-        ..every
-    })
+    }
 }
 
 #[cfg(test)]
@@ -125,7 +93,7 @@ mod tests {
 
     fn destination(news: v1::DestinationProgress) -> DatabaseState {
         let mut database = DatabaseState::begin(&v1::ClaimCommand::default());
-        database.head.lineage = news.lineage;
+        database.head.incarnation = news.incarnation;
         database.head.txid = 1_000;
         database.progress(&news);
         database
@@ -138,7 +106,7 @@ mod tests {
     fn held() -> v1::DestinationProgress {
         v1::DestinationProgress {
             destination: "s3".to_owned(),
-            lineage: 2,
+            incarnation: 2,
             watermark: 90,
             snapshot: 30,
             level_two: mark(50),
@@ -148,35 +116,32 @@ mod tests {
         }
     }
 
-    fn decree(lineage: u64, txid: u64, decreed_ms: i64) -> v1::RetentionDecree {
-        let floors =
-            v1::Floors { lineage, level_zero: txid, level_one: txid, level_two: txid, snapshot: txid, decreed_ms };
+    fn decree(txid: u64) -> v1::RetentionDecree {
         v1::RetentionDecree {
             destination: "s3".to_owned(),
-            lineage: 2,
+            incarnation: 2,
             watermark: 90,
             snapshot: 30,
             level_two: 50,
             level_one: 70,
-            floors: vec![floors],
+            floors: Some(v1::Floors { level_zero: txid, level_one: txid, level_two: txid, snapshot: txid }),
             retention_due_ms: 500,
             ..v1::RetentionDecree::default()
         }
     }
 
-    fn floors(database: &DatabaseState) -> Vec<[u64; 5]> {
-        let floors = database.destinations["s3"].floors.iter();
-        floors.map(|it| [it.lineage, it.level_zero, it.level_one, it.level_two, it.snapshot]).collect()
+    fn floors(database: &DatabaseState) -> [u64; 4] {
+        let floors = database.destinations["s3"].floors.unwrap_or_default();
+        [floors.level_zero, floors.level_one, floors.level_two, floors.snapshot]
     }
 
     #[test]
     fn floors_rise_as_far_as_something_above_leads() {
         let mut database = destination(held());
-        database.decree_retention(&decree(2, 20, 100));
-        assert_eq!(floors(&database), [[2, 20, 20, 20, 20]]);
-        let highest =
-            v1::Floors { level_zero: 71, level_one: 51, level_two: 31, snapshot: 30, lineage: 2, decreed_ms: 200 };
-        let decree_of = |floors| v1::RetentionDecree { floors: vec![floors], ..decree(2, 0, 0) };
+        database.decree_retention(&decree(20));
+        assert_eq!(floors(&database), [20; 4]);
+        let highest = v1::Floors { level_zero: 71, level_one: 51, level_two: 31, snapshot: 30 };
+        let decree_of = |floors| v1::RetentionDecree { floors: Some(floors), ..decree(0) };
         for beyond in [
             v1::Floors { level_zero: 72, ..highest },
             v1::Floors { level_one: 52, ..highest },
@@ -184,30 +149,25 @@ mod tests {
             v1::Floors { snapshot: 31, ..highest },
         ] {
             database.decree_retention(&decree_of(beyond));
-            assert_eq!(floors(&database), [[2, 20, 20, 20, 20]], "{beyond:?}");
+            assert_eq!(floors(&database), [20; 4], "{beyond:?}");
         }
         database.decree_retention(&decree_of(highest));
-        assert_eq!(floors(&database), [[2, 71, 51, 31, 30]]);
-        database.decree_retention(&decree(2, 10, 300));
-        assert_eq!(floors(&database), [[2, 71, 51, 31, 30]]);
-        assert_eq!(database.destinations["s3"].floors[0].decreed_ms, 200, "nothing rose");
+        assert_eq!(floors(&database), [71, 51, 31, 30]);
+        database.decree_retention(&decree(10));
+        assert_eq!(floors(&database), [71, 51, 31, 30]);
     }
 
     #[test]
-    fn older_lineages_go_when_the_newer_one_is_there_and_newer_ones_never() {
+    fn a_decree_about_a_removed_database_of_the_same_name_is_ignored() {
         let mut database = destination(held());
-        database.decree_retention(&decree(3, 20, 100));
-        database.decree_retention(&decree(1, u64::MAX, 100));
-        assert_eq!(floors(&database), [[1, u64::MAX, u64::MAX, u64::MAX, u64::MAX]]);
-        let mut empty = destination(v1::DestinationProgress { watermark: 0, ..held() });
-        empty.decree_retention(&decree(1, u64::MAX, 100));
-        assert_eq!(floors(&empty), Vec::<[u64; 5]>::new());
+        database.decree_retention(&v1::RetentionDecree { incarnation: 1, ..decree(20) });
+        assert_eq!((floors(&database), database.destinations["s3"].retention_due_ms), ([0; 4], 7));
     }
 
     #[test]
     fn who_looked_before_the_last_upload_does_not_end_the_looking() {
         let mut database = destination(held());
-        let nothing = v1::RetentionDecree { retention_due_ms: 0, floors: Vec::new(), ..decree(2, 0, 0) };
+        let nothing = v1::RetentionDecree { retention_due_ms: 0, floors: None, ..decree(0) };
         for before in [
             v1::RetentionDecree { watermark: 80, ..nothing.clone() },
             v1::RetentionDecree { snapshot: 20, ..nothing.clone() },
@@ -225,11 +185,8 @@ mod tests {
     #[test]
     fn progress_leaves_floors_alone() {
         let mut database = destination(held());
-        database.decree_retention(&decree(2, 20, 100));
-        let before = floors(&database);
-        database.progress(&v1::DestinationProgress { watermark: 95, ..held() });
-        database.head.lineage = 3;
-        database.progress(&v1::DestinationProgress { lineage: 3, watermark: 4, ..held() });
-        assert_eq!(floors(&database), before);
+        database.decree_retention(&decree(20));
+        database.progress(&v1::DestinationProgress { watermark: 95, floors: decree(30).floors, ..held() });
+        assert_eq!(floors(&database), [20; 4]);
     }
 }

@@ -1,13 +1,13 @@
 //! Records of the position log.
 
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Epoch, Lineage, PageSize, Txid};
+use seawall_proto::position::{Epoch, Incarnation, PageSize, Txid};
 
 /// One accepted segment in the position log: its transactions, their checksums, and where its bytes are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentRecord {
-    /// Its lineage.
-    pub lineage: Lineage,
+    /// Its incarnation.
+    pub incarnation: Incarnation,
     /// The epoch it was accepted under.
     pub epoch: Epoch,
     /// Its first transaction.
@@ -26,21 +26,18 @@ pub struct SegmentRecord {
     pub page_count: u32,
     /// Encoded bytes of the whole segment.
     pub bytes: u64,
+    /// Whether it is one merged transaction that skips txids which the history has used outside the cluster.
+    pub is_skip: bool,
     /// Indexes of the log entries that carry its parts, in order.
     pub entries: Vec<u64>,
 }
 
 impl SegmentRecord {
-    /// Whether this may be a skip: a recovered cluster passes over txids that a destination has used. Transactions that
-    /// undo each other look the same.
-    pub fn may_be_skip(&self) -> bool {
-        self.first < self.last && self.checksum_before == self.checksum_after
-    }
-
     /// Whether `next` can be joined to this segment. A joined segment has one page size, and every txid of its range.
+    /// And it has one claim, because commit times may go back with a new generation.
     pub fn can_join(&self, next: &Self) -> bool {
-        (next.lineage, next.first, next.page_size) == (self.lineage, self.last.next(), self.page_size)
-            && !self.may_be_skip()
-            && !next.may_be_skip()
+        (next.epoch, next.first, next.page_size) == (self.epoch, self.last.next(), self.page_size)
+            && !self.is_skip
+            && !next.is_skip
     }
 }

@@ -1,13 +1,14 @@
 //! The cluster and its databases, as a node sees them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use seawall_history::{Ancestry, State};
+use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Epoch, Lineage, Txid};
+use seawall_proto::position::{Epoch, Incarnation, Txid};
 use seawall_proto::v1;
-
-use super::ages::Ages;
 
 /// A database as this node has applied it.
 #[derive(Clone, Debug)]
@@ -18,27 +19,20 @@ pub struct DatabaseView {
     pub is_arriving: bool,
     /// The current epoch.
     pub epoch: Epoch,
-    /// The epoch of the last claim with `--take-over`; 0 if there was none.
-    pub forced_in: Epoch,
     /// The agent that claimed it last; 0 once that agent has stopped cleanly.
     pub agent_id: u64,
     /// The label of that agent, for people.
     pub agent_label: String,
     /// The file that the agent ships, if known.
     pub file: Option<v1::FileId>,
-    /// The number of the copy that an old one with the same content has displaced, while its agent was away. It may come
-    /// back until the content changes. 0 if there is none.
-    pub displaced_copy: u64,
     /// Index of the log entry with the newest claim: no later append has an older epoch.
     pub claimed_at: u64,
     /// Progress of each destination that ever reported any, by name.
     pub destinations: BTreeMap<String, v1::DestinationProgress>,
     /// What the last verification of each destination found, by name.
     pub verifications: BTreeMap<String, v1::VerificationResult>,
-    /// Where its lineage comes from.
-    pub origin: v1::Origin,
-    /// When the cluster accepted its transactions.
-    pub ages: Ages,
+    /// The generation in which it is shipped.
+    pub generation: Arc<v1::Generation>,
     /// When it is to be removed, if at all.
     pub removal: Option<v1::Removal>,
     /// The key that encrypts the checksums in the names of its encrypted objects, once there are any.
@@ -47,7 +41,7 @@ pub struct DatabaseView {
 
 /// Names a database's newest state and its epoch in a claim.
 pub(super) fn judged(head: &v1::Head, epoch: Epoch) -> v1::JudgedState {
-    v1::JudgedState { lineage: head.lineage, txid: head.txid, epoch: epoch.0 }
+    v1::JudgedState { incarnation: head.incarnation, txid: head.txid, epoch: epoch.0 }
 }
 
 impl DatabaseView {
@@ -56,29 +50,22 @@ impl DatabaseView {
         judged(&self.head, self.epoch)
     }
 
-    /// Whether the lineage belongs to this cluster. The cluster must not judge, repair or delete objects of any other
-    /// lineage.
-    pub fn is_own(&self, lineage: Lineage) -> bool {
-        lineage.0 == self.head.lineage
+    /// The newest committed state, with its ancestry.
+    pub fn state(&self) -> State {
+        let ancestry = Ancestry::of(&self.generation, Txid(self.head.txid));
+        State { ancestry, checksum: Some(Checksum(self.head.checksum)) }
     }
 
-    /// The destinations that have a newer state than the cluster, with their last txids: it was recovered from a node
-    /// that was behind, and no agent has come back since.
-    pub fn ahead(&self) -> impl Iterator<Item = (&str, Txid)> {
-        self.destinations.iter().filter_map(|(name, progress)| {
-            let ahead = progress.ahead.filter(|it| (it.head, it.epoch) == (self.head.txid, self.epoch.0))?;
-            Some((name.as_str(), Txid(ahead.txid)))
-        })
+    /// Whether a first transaction is still to come: of the database, or the one that continues a state from outside
+    /// the cluster. The head is not the newest state until then.
+    pub fn awaits_agent(&self) -> bool {
+        self.head.txid == 0 || self.generation.skip.is_some()
     }
 
-    /// The last txid that any of these has.
-    pub fn lost_txid(&self) -> Option<Txid> {
-        self.ahead().map(|(_, txid)| txid).max()
-    }
-
-    /// Whether the cluster has the newest state. If not, only destinations may know which copy was followed last.
-    pub fn has_newest_state(&self) -> bool {
-        self.head.txid > 0 && self.lost_txid().is_none()
+    /// Whether the head is the newest state, as far as the `cluster` with this uuid can tell by itself. After a
+    /// recovery, that takes a new claim.
+    pub fn has_newest_state(&self, cluster: &[u8]) -> bool {
+        !self.awaits_agent() && self.generation.cluster == cluster
     }
 }
 
@@ -87,8 +74,8 @@ impl DatabaseView {
 pub struct DatabaseHead {
     /// The database.
     pub name: DatabaseName,
-    /// Its current lineage.
-    pub lineage: Lineage,
+    /// Its incarnation.
+    pub incarnation: Incarnation,
     /// Its newest committed transaction.
     pub txid: Txid,
     /// As [`DatabaseView::agent_id`].

@@ -18,9 +18,8 @@ use futures::{StreamExt, TryStreamExt};
 use seawall_host::disk::{self, File, OpenMode};
 use seawall_host::task::{self, OwnedTask};
 use seawall_host::time;
-use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, PageSize, Position, Txid};
+use seawall_proto::position::{Incarnation, PageSize, Position, Txid};
 use seawall_proto::v1;
 use tokio::sync::Mutex;
 
@@ -48,8 +47,8 @@ pub(crate) type BlobStream = BoxStream<'static, io::Result<Bytes>>;
 pub struct RequiredState {
     /// The database.
     pub database: DatabaseName,
-    /// The lineage.
-    pub lineage: Lineage,
+    /// The incarnation.
+    pub incarnation: Incarnation,
     /// The last transaction that it must include.
     pub txid: Txid,
 }
@@ -95,7 +94,7 @@ impl ImageBlobs {
             let written = self.written.clone();
             let (images, directory, space) = (self.images.clone(), self.outgoing.clone(), self.space.clone());
             let writing = task::spawn(async move {
-                let history = (need.database.clone(), need.lineage);
+                let history = (need.database.clone(), need.incarnation);
                 let (turn, number) = written.turn(&history);
                 let _turn = turn.lock_owned().await;
                 let fits = |blob: &v1::Blob| blob.head.as_ref().is_some_and(|head| head.txid >= need.txid.0);
@@ -115,9 +114,9 @@ impl ImageBlobs {
         Ok(blobs)
     }
 
-    /// How far the image of a lineage is folded; [`Txid::NONE`] if there is none, or it is quarantined.
-    pub(crate) fn folded(&self, database: &DatabaseName, lineage: Lineage) -> Txid {
-        let status = self.images.get(database, lineage).map(|image| image.status());
+    /// How far the image of an incarnation is folded; [`Txid::NONE`] if there is none, or it is quarantined.
+    pub(crate) fn folded(&self, database: &DatabaseName, incarnation: Incarnation) -> Txid {
+        let status = self.images.get(database, incarnation).map(|image| image.status());
         let sound = status.filter(|status| status.quarantined.is_none());
         sound.map_or(Txid::NONE, |status| status.position.txid)
     }
@@ -150,8 +149,8 @@ impl ImageBlobs {
 
     /// How many of the blob's bytes are here. All of them only if their checksum is right.
     pub(crate) async fn held(&self, blob: v1::Blob) -> io::Result<u64> {
-        let (database, manifest) = understand(&blob)?;
-        let image = self.images.get(&database, manifest.position.lineage).map(|image| image.status());
+        let (database, incarnation, manifest) = understand(&blob)?;
+        let image = self.images.get(&database, incarnation).map(|image| image.status());
         let folded = image.filter(|status| status.quarantined.is_none()).map(|status| status.position.txid);
         if folded.is_some_and(|txid| txid >= manifest.position.txid) {
             return Ok(blob.size);
@@ -175,7 +174,7 @@ impl ImageBlobs {
     /// checksum. What arrived is kept for another attempt.
     pub(crate) async fn write(&self, blob: v1::Blob, offset: u64, mut bytes: BlobStream) -> io::Result<()> {
         // The image that is built from the blob needs space, too.
-        let (_, manifest) = understand(&blob)?;
+        let (.., manifest) = understand(&blob)?;
         check_room(&self.space, blob.size.saturating_sub(offset).saturating_add(bytes_of(&manifest)))?;
         let file = File::open(&self.incoming.join(file_name(&blob)), OpenMode::OpenOrCreate).await?;
         file.set_len(offset).await?;
@@ -197,7 +196,7 @@ impl ImageBlobs {
 
     /// Imports a received file as an image, and deletes the file. It is also deleted if it is not what was announced.
     async fn take_in(&self, blob: v1::Blob) -> io::Result<()> {
-        let (database, manifest) = understand(&blob)?;
+        let (database, incarnation, manifest) = understand(&blob)?;
         let (images, importing) = (self.images.clone(), self.importing.clone());
         let (path, piece_bytes) = (self.incoming.join(file_name(&blob)), self.piece_bytes);
         let taking = task::spawn(async move {
@@ -213,7 +212,7 @@ impl ImageBlobs {
                 checksum = crc32c::crc32c_append(checksum, &piece);
             }
             let outcome = if checksum == blob.crc32c {
-                let imported = images.import(&database, manifest, read_from(file, 0, piece_bytes)).await;
+                let imported = images.import(&database, incarnation, manifest, read_from(file, 0, piece_bytes)).await;
                 imported.map(|_image| ()).map_err(|error| invalid(&blob, &error.to_string()))
             } else {
                 Err(invalid(&blob, "its checksum is wrong"))
@@ -262,10 +261,10 @@ async fn write_down(
     written: &Written,
     space: &OwnSpace,
 ) -> io::Result<v1::Blob> {
-    let image = images.get(&need.database, need.lineage);
+    let image = images.get(&need.database, need.incarnation);
     let image = image.ok_or_else(|| io::Error::other(format!("there is no image of {} yet", need.database)))?;
     let status = image.wait_folded(need.txid, FOLD_TIMEOUT).await.map_err(io::Error::other)?;
-    let exported = images.export(&need.database, need.lineage, status.reading_limit()).await;
+    let exported = images.export(&need.database, need.incarnation, status.reading_limit()).await;
     let (manifest, mut bytes) = exported.map_err(io::Error::other)?;
     let (own, copy) = (space(), bytes_of(&manifest));
     if !own.has_space_for_others(copy) {
@@ -284,12 +283,12 @@ async fn write_down(
     }
     let position = manifest.position;
     let mut blob = v1::Blob {
-        id: format!("image/{}@{}/{}-{}", need.database, need.lineage, position.txid, position.checksum),
+        id: format!("image/{}@{}/{}-{}", need.database, need.incarnation, position.txid, position.checksum),
         size: 0,
         crc32c: 0,
         database: need.database.to_string(),
         head: Some(v1::Head {
-            lineage: position.lineage.0,
+            incarnation: need.incarnation.0,
             txid: position.txid.0,
             checksum: position.checksum.0,
             page_size: manifest.page_size.bytes(),
@@ -316,18 +315,16 @@ fn file_name(blob: &v1::Blob) -> String {
     format!("{:08x}-{:08x}-{}", crc32c::crc32c(blob.id.as_bytes()), blob.crc32c, blob.size)
 }
 
-fn understand(blob: &v1::Blob) -> io::Result<(DatabaseName, ImageManifest)> {
+fn understand(blob: &v1::Blob) -> io::Result<(DatabaseName, Incarnation, ImageManifest)> {
     let head = blob.head.as_ref().ok_or_else(|| invalid(blob, "it does not name its state"))?;
     let database = blob.database.parse().map_err(|error| invalid(blob, &format!("{error}")))?;
-    let position =
-        Position { lineage: Lineage(head.lineage), txid: Txid(head.txid), checksum: Checksum(head.checksum) };
     let manifest = ImageManifest {
-        position,
+        position: Position::from(head),
         page_size: PageSize::new(head.page_size).map_err(|error| invalid(blob, &error.to_string()))?,
         page_count: head.page_count,
         commit_time_ms: head.commit_time_ms,
     };
-    Ok((database, manifest))
+    Ok((database, Incarnation(head.incarnation), manifest))
 }
 
 fn invalid(blob: &v1::Blob, cause: &str) -> io::Error {

@@ -1,12 +1,12 @@
-//! The position log: per database and lineage, which segments were accepted, in order.
+//! The position log: per database and incarnation, which segments were accepted, in order.
 //!
 //! The newest records are in memory. A map on disk gets them later, when the log entries that created them are
 //! committed, and synced on this node. So the map is never ahead of the log file, and nothing in it is ever undone.
 //! Nothing depends on the map: after an unclean stop it is deleted, and rebuilt from the last snapshot and the log
 //! file.
 //!
-//! The map's memory and time go by its number of keys. So each value is a *run*: successive records of one lineage that
-//! were written together. Its key has the last txid of the run.
+//! The map's memory and time go by its number of keys. So each value is a *run*: successive records of one incarnation
+//! that were written together. Its key has the last txid of the run.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,12 +21,11 @@ use prost::Message;
 use seawall_host::probe::{mutant, sometimes};
 use seawall_host::{disk, process, time};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1;
 
 use super::kv::{KvError, OpenKv, OrderedKv};
-use crate::state::SegmentRecord;
-use crate::state::{decode_record, encode_record};
+use crate::state::{SegmentRecord, decode_record, encode_record};
 
 /// Records written in one batch. More at once would block the map for seconds.
 const BATCH: usize = 1000;
@@ -125,7 +124,7 @@ impl PositionLog {
 
     /// Adds the record that the log entry `index` created.
     pub fn insert(&self, database: &DatabaseName, record: SegmentRecord, index: u64) {
-        let key = key(database, record.lineage, record.last);
+        let key = key(database, record.incarnation, record.last);
         let mut tail = self.tail();
         if index > tail.written {
             tail.by_index.insert(index, key.clone());
@@ -134,8 +133,14 @@ impl PositionLog {
     }
 
     /// Records of whole segments with `last > after`, ascending, at most `limit` of them.
-    pub fn segments(&self, database: &DatabaseName, lineage: Lineage, after: Txid, limit: usize) -> Vec<SegmentRecord> {
-        let (after_key, highest) = (key(database, lineage, after), key(database, lineage, Txid(u64::MAX)));
+    pub fn segments(
+        &self,
+        database: &DatabaseName,
+        incarnation: Incarnation,
+        after: Txid,
+        limit: usize,
+    ) -> Vec<SegmentRecord> {
+        let (after_key, highest) = (key(database, incarnation, after), key(database, incarnation, Txid(u64::MAX)));
         // The tail first: a record leaves it only once it is in the map.
         let newest: Vec<SegmentRecord> = {
             let range = (Bound::Excluded(after_key.clone()), Bound::Included(highest.clone()));
@@ -182,16 +187,16 @@ impl PositionLog {
         }
     }
 
-    /// Writes records, with their keys, to the map. Those of a lineage are in ascending order, and mostly together. Those
-    /// that are not newer than what the map has are left out, so that runs do not overlap.
+    /// Writes records, with their keys, to the map. Those of an incarnation are in ascending order, and mostly
+    /// together. Those that are not newer than what the map has are left out, so that runs do not overlap.
     async fn append(&self, records: &[(Bytes, SegmentRecord)]) -> Result<(), KvError> {
         let _appending = self.appending.lock().await;
         let mut batch = Vec::new();
-        for lineage in records.chunk_by(|(one, _), (other, _)| without_txid(one) == without_txid(other)) {
-            let prefix = without_txid(&lineage[0].0);
+        for incarnation in records.chunk_by(|(one, _), (other, _)| without_txid(one) == without_txid(other)) {
+            let prefix = without_txid(&incarnation[0].0);
             let end = self.kv.last(prefix, &[prefix, &u64::MAX.to_be_bytes()].concat())?.map(|(key, _)| key);
-            let known = lineage.partition_point(|(key, _)| Some(key) <= end.as_ref());
-            for run in lineage[known..].chunks(RUN) {
+            let known = incarnation.partition_point(|(key, _)| Some(key) <= end.as_ref());
+            for run in incarnation[known..].chunks(RUN) {
                 batch.push((run[run.len() - 1].0.clone(), Some(encode(run.iter().map(|(_, record)| record)))));
             }
         }
@@ -206,11 +211,11 @@ impl PositionLog {
     pub async fn prune(
         &self,
         database: &DatabaseName,
-        lineage: Lineage,
+        incarnation: Incarnation,
         floor: Txid,
         held_from: u64,
     ) -> Result<bool, PositionLogError> {
-        let (lowest, highest) = (key(database, lineage, Txid(0)), key(database, lineage, Txid(u64::MAX)));
+        let (lowest, highest) = (key(database, incarnation, Txid(0)), key(database, incarnation, Txid(u64::MAX)));
         let is_over =
             |record: &SegmentRecord| record.last < floor && record.entries.iter().all(|entry| *entry < held_from);
         let scan = |limit| self.kv.scan(Bound::Included(&lowest), Bound::Included(&highest), limit);
@@ -244,7 +249,8 @@ impl PositionLog {
             return Ok(());
         }
         loop {
-            let keyed = |(database, record): (_, SegmentRecord)| (key(database, record.lineage, record.last), record);
+            let keyed =
+                |(database, record): (_, SegmentRecord)| (key(database, record.incarnation, record.last), record);
             let batch: Vec<_> = records.by_ref().take(BATCH).map(keyed).collect();
             if batch.is_empty() {
                 self.tail().forget_up_to(index);
@@ -317,17 +323,17 @@ async fn open_unheld(directory: &Path, open: &OpenKv) -> Result<Arc<dyn OrderedK
     }
 }
 
-/// Names have no zero byte, so the keys of a lineage are next to each other, in the order of txids.
-fn key(database: &DatabaseName, lineage: Lineage, last: Txid) -> Bytes {
+/// Names have no zero byte, so the keys of an incarnation are next to each other, in the order of txids.
+fn key(database: &DatabaseName, incarnation: Incarnation, last: Txid) -> Bytes {
     let mut key = Vec::with_capacity(database.as_str().len() + 17);
     key.extend_from_slice(database.as_str().as_bytes());
     key.push(0);
-    key.extend_from_slice(&lineage.0.to_be_bytes());
+    key.extend_from_slice(&incarnation.0.to_be_bytes());
     key.extend_from_slice(&last.0.to_be_bytes());
     key.into()
 }
 
-/// What the keys of a lineage have in common.
+/// What the keys of an incarnation have in common.
 fn without_txid(key: &[u8]) -> &[u8] {
     &key[..key.len() - size_of::<Txid>()]
 }

@@ -21,7 +21,7 @@ fn name() -> DatabaseName {
 
 fn records() -> [SegmentRecord; 2] {
     [5, 8].map(|first| SegmentRecord {
-        lineage: Lineage(3),
+        incarnation: Incarnation(3),
         epoch: Epoch(4),
         first: Txid(first),
         last: Txid(first + 2),
@@ -31,6 +31,7 @@ fn records() -> [SegmentRecord; 2] {
         page_size: PageSize::new(4096).unwrap(),
         page_count: 12,
         bytes: 600_000,
+        is_skip: false,
         entries: vec![first * 10, first * 10 + 1],
     })
 }
@@ -76,7 +77,7 @@ async fn reads_the_records_and_the_marker() {
     let log = PositionLog::open(directory.path(), &SledKv::opener()).await.unwrap();
     let [key, run] = ["key", "run"].map(|name| Bytes::from(files[Path::new(name)].clone()));
     log.kv.apply(vec![(key, Some(run))]).await.unwrap();
-    assert_eq!(log.segments(&name(), Lineage(3), Txid::NONE, 9), records());
+    assert_eq!(log.segments(&name(), Incarnation(3), Txid::NONE, 9), records());
 }
 
 // Nothing is skipped by this: the snapshot and the log file have all records, and say their own versions.
@@ -87,5 +88,5 @@ async fn a_map_of_a_newer_version_is_rebuilt() {
     let newer = [&[FORMAT[0] + 1][..], &INDEX.to_le_bytes()].concat();
     disk::replace_file(&directory.path().join(CLEAN_MARKER), newer.into()).await.unwrap();
     let log = PositionLog::open(directory.path(), &SledKv::opener()).await.unwrap();
-    assert_eq!((log.written(), log.segments(&name(), Lineage(3), Txid::NONE, 9)), (0, Vec::new()));
+    assert_eq!((log.written(), log.segments(&name(), Incarnation(3), Txid::NONE, 9)), (0, Vec::new()));
 }

@@ -12,7 +12,7 @@ fn name(text: &str) -> DatabaseName {
 
 fn record(first: u64, last: u64) -> SegmentRecord {
     SegmentRecord {
-        lineage: Lineage(1),
+        incarnation: Incarnation(1),
         epoch: Epoch(1),
         first: Txid(first),
         last: Txid(last),
@@ -22,12 +22,13 @@ fn record(first: u64, last: u64) -> SegmentRecord {
         page_size: PageSize::new(4096).unwrap(),
         page_count: 2,
         bytes: 100,
+        is_skip: false,
         entries: vec![first + 100],
     }
 }
 
 fn firsts(log: &PositionLog, database: &str, after: u64, limit: usize) -> Vec<u64> {
-    log.segments(&name(database), Lineage(1), Txid(after), limit).iter().map(|record| record.first.0).collect()
+    log.segments(&name(database), Incarnation(1), Txid(after), limit).iter().map(|record| record.first.0).collect()
 }
 
 async fn open(path: &Path) -> PositionLog {
@@ -129,9 +130,9 @@ async fn records_share_keys_however_they_arrive_and_leave() {
     let keys = log.kv.scan(Bound::Unbounded, Bound::Unbounded, usize::MAX).unwrap().len();
     assert!(keys < 1200 / RUN + 6, "{keys} keys");
 
-    assert!(!log.prune(&app, Lineage(1), Txid(101), u64::MAX).await.unwrap());
+    assert!(!log.prune(&app, Incarnation(1), Txid(101), u64::MAX).await.unwrap());
     check(51..=1200);
-    assert!(!log.prune(&app, Lineage(1), Txid(2000), 2 * 700 + 99).await.unwrap());
+    assert!(!log.prune(&app, Incarnation(1), Txid(2000), 2 * 700 + 99).await.unwrap());
     check(700..=1200);
 }
 

@@ -45,7 +45,7 @@ impl Destinations {
         }
         for encryption in list.iter().filter_map(|named| named.destination.encryption()) {
             let log = Arc::clone(&self.log);
-            encryption.agree(Box::new(move |database, lineage| log.name_key(database, lineage).map(NameKey)));
+            encryption.agree(Box::new(move |database| log.name_key(database).map(NameKey)));
         }
         *self.list.lock() = list.into();
         self.replaced.notify_waiters();
@@ -71,14 +71,14 @@ pub(super) fn url_checksum(destination: &NamedDestination) -> u32 {
     crc32c::crc32c(parts.map(|part| part.trim_end_matches('/')).join(" ").as_bytes()).max(1)
 }
 
-/// What the cluster has agreed that `destination` has of a database; `None` if that is about another lineage or URL.
+/// What the cluster has agreed that `destination` has of a database; `None` if that is about another URL.
 pub(crate) fn agreed_progress<'a>(
     view: &'a DatabaseView,
     destination: &NamedDestination,
 ) -> Option<&'a v1::DestinationProgress> {
     let progress = view.destinations.get(&destination.name)?;
     let is_same_url = [0, url_checksum(destination)].contains(&progress.url_checksum);
-    (progress.lineage == view.head.lineage && is_same_url).then_some(progress)
+    is_same_url.then_some(progress)
 }
 
 /// Whether these are clones of each other.

@@ -4,213 +4,131 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
-use seawall_destination::Retention;
-use seawall_destination::{
-    ByteStream, Creation, Destination, DestinationError, EncryptedDestination, NamedDestination,
-};
+use seawall_destination::{ByteStream, Creation, Destination, DestinationError};
 use seawall_host::task;
 use seawall_host::time::UnixMillis;
 use seawall_proto::checksum::Checksum;
-use seawall_proto::database_name::DatabaseName;
-use seawall_proto::hash_list::{HashListName, hash_lists, read_hashes};
+use seawall_proto::hash_list::read_hashes;
 use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::{Lineage, PageNumber, Position, Txid};
+use seawall_proto::position::{PageNumber, Position};
 use seawall_proto::segment::{SegmentDecoder, SegmentEncoder, SegmentEvent, SegmentHeader, SegmentKind};
-use seawall_proto::v1;
 use seawall_replica::state::SegmentRecord;
 
 use super::CommittedLog;
-use super::earlier::expired_lineages;
+use super::inheritance::Chain;
 use super::merge::create;
-use super::page_hashes::MIN_DATABASE_BYTES;
+use super::page_hashes::{MIN_DATABASE_BYTES, lists_of};
 use super::retention::after;
-use super::upload::{UploadError, Uploaded, count, prove};
+use super::taking::recipients_of;
+use super::upload::{UploadError, count, prove};
 use super::uploader_context::UploaderContext;
-use super::visible::Visible;
-use crate::restore::plan::{Goal, Plan};
-use crate::restore::{Chains, SourceObject};
+use crate::backup::Backup;
 
 /// The hashes are read in pieces of this size.
 const PIECE_BYTES: u64 = 4 << 20;
-/// A restore should not have to go through more lineages than this.
-const MAX_LINEAGES: usize = 10;
-/// Nor should it read more than this many times what the whole copy has.
+/// A restore should not have to read more than this many times what the whole copy has.
 const MAX_BYTES_FACTOR: u64 = 3;
-
-/// A state that a difference may continue.
-#[derive(Clone, Copy)]
-struct Base {
-    state: Position,
-    /// When the whole copy was stored that a restore of it begins with, if the store says so.
-    copied: Option<UnixMillis>,
-}
 
 /// What an earlier cluster left that helps to upload less.
 enum Found {
     /// A state, with the hashes of its pages; without them, its content is the same.
-    State(Base, Option<Vec<Checksum>>),
+    State(Chain, Option<Vec<Checksum>>),
     /// The database's history, but nothing that helps, for this reason.
     Useless(&'static str),
     /// No history of this database.
     Nothing,
 }
 
-/// Uploads what distinguishes `copy`, the first transaction of its lineage, from a state that is at the destination
-/// already. `None` if the whole copy has to be uploaded; the log says why if the database has a history there.
+/// Uploads what distinguishes `copy`, the cluster's first segment, from a state that is at the destination already.
+/// `start` is for its name. Returns what a restore then reads, and how many bytes were uploaded.
+///
+/// `None` if the whole copy has to be uploaded; the log says why if the database has a history there.
 ///
 /// # Errors
 /// The destination's.
 pub(super) async fn upload_difference(
     context: &UploaderContext,
     copy: &SegmentRecord,
-) -> Result<Option<Uploaded>, UploadError> {
+    start: u64,
+) -> Result<Option<(Chain, u64)>, UploadError> {
     let (place, database) = (&*context.limits.destination.destination, &context.target.database);
-    let Some(view) = context.log.database(database) else { return Ok(None) };
     if u64::from(copy.page_count) * u64::from(copy.page_size.bytes()) < MIN_DATABASE_BYTES {
         return Ok(None);
     }
-    let NamedDestination { windows, verification, .. } = &context.limits.destination;
-    let most = copy.bytes.max(windows.snapshot_min_bytes).saturating_mul(MAX_BYTES_FACTOR);
     let url = place.url();
     let whole = |cause: &str| {
         tracing::info!("uploading all of {database} to {url}, although it has a history there: {cause}");
         Ok(None)
     };
-    let (Base { state, copied }, hashes) = match find(context, &view.origin, (copy, most)).await? {
-        Found::State(..) if verification.interval.is_none() => {
+    let (chain, hashes) = match find(context, copy).await? {
+        Found::State(..) if context.limits.destination.verification.interval.is_none() => {
             return whole("with `verify-interval: 0s`, nobody checks it");
         }
-        Found::State(base, hashes) => (base, hashes),
+        Found::State(chain, hashes) => (chain, hashes),
         Found::Useless(cause) => return whole(cause),
         Found::Nothing => return Ok(None),
     };
-    let name = ObjectName {
-        lineage: copy.lineage,
-        level: Level::Log,
-        first: copy.first,
-        last: copy.last,
-        checksum_after: copy.checksum_after,
-        base: Some((state.lineage, state.txid)),
-    };
-    let path = format!("{database}/{name}");
-    let counted = Arc::default();
-    let content = count(difference(&context.log, copy, state, hashes), Arc::clone(&counted));
-    let creation = match create(place, &path, (content, None), windows.upload_bytes).await {
+    let (first, checksum_after) = (chain.end.txid.next(), copy.checksum_after);
+    let name = ObjectName { level: Level::Two, first, last: copy.last, start, checksum_after };
+    let (path, counted) = (format!("{database}/{name}"), Arc::default());
+    let content = count(difference(&context.log, copy, chain.end, hashes), Arc::clone(&counted));
+    let creation = match create(place, &path, (content, None), context.limits.destination.windows.upload_bytes).await {
         Ok(Err(DestinationError::Source { cause, .. })) => Err(cause),
         Err(error) => Err(error.to_string()),
         Ok(created) => Ok(created?),
     };
     match creation {
         Ok(Creation::Created) => {}
-        Ok(Creation::AlreadyExists) => prove(place, &path, name, Some(state.checksum)).await?,
+        Ok(Creation::AlreadyExists) => prove(place, &path, name, Some(chain.end.checksum)).await?,
         Err(cause) => return whole(&cause),
     }
-    let bytes = *counted.lock();
-    tracing::info!("continuing the history of {database} at {url} after {state}: uploaded {bytes} bytes that differ");
-    Ok(Some(Uploaded { bytes, copied }))
+    let (bytes, txid) = (*counted.lock(), chain.end.txid);
+    tracing::info!(
+        "continuing the history of {database} at {url} after txid {txid}: uploaded {bytes} bytes that differ"
+    );
+    Ok(Some((chain.continued(name.position(), bytes), bytes)))
 }
 
-/// Looks for a state from which a restore can continue, without reading more than `most` bytes before the `copy`.
-async fn find(
-    context: &UploaderContext,
-    origin: &v1::Origin,
-    (copy, most): (&SegmentRecord, u64),
-) -> Result<Found, DestinationError> {
-    let (place, database) = (&*context.limits.destination.destination, &context.target.database);
-    let Visible { listing, is_opaque, .. } = Visible::at(&context.limits.destination, database).await?;
-    if is_opaque {
-        return Ok(Found::Useless("it is encrypted, and this cluster has no key for its page hashes"));
-    }
-    let origins = &listing.origins;
-    // Each of today's recipients must be able to read everything that a restore needs.
-    let recipients = place.encryption().map(EncryptedDestination::recipients).unwrap_or_default();
-    let has_all = |origin: &v1::Origin| recipients.iter().all(|recipient| origin.recipients.contains(recipient));
-    if origin.parent.and_then(|parent| origins.get(&Lineage(parent.lineage))).is_some_and(|it| !has_all(it)) {
+/// Looks for a recent state that a restore reaches quickly, and of which it is known what differs from `copy`.
+async fn find(context: &UploaderContext, copy: &SegmentRecord) -> Result<Found, DestinationError> {
+    let (named, database) = (&context.limits.destination, &context.target.database);
+    let backup = Backup::read(&*named.destination, database).await?;
+    let Some(last) = backup.last_segment().map(|last| last.name.position()) else { return Ok(Found::Nothing) };
+    let Some(newest) = Chain::to(&backup, last) else {
+        return Ok(Found::Useless("its newest state cannot be restored"));
+    };
+    let recipients = recipients_of(&*named.destination);
+    if !newest.is_for(&backup, recipients) {
         return Ok(Found::Useless("it is encrypted for other recipients"));
     }
-    if context.log.removed().iter().any(|it| it.name == *database && it.at_destinations) {
-        return Ok(Found::Useless("it is being deleted, because the database was removed"));
-    }
-    let NamedDestination { windows, retention, .. } = &context.limits.destination;
-    let (listed, now) =
-        (place.list(&format!("{database}/@")).await?, context.log.cluster_time().unwrap_or_else(UnixMillis::now));
-    // The previous owner may be deleting these, or may be about to.
-    let doomed =
-        expired_lineages(&listed, copy.lineage, &Retention { grace: Duration::ZERO, ..retention.clone() }, now);
-    let may_build_on = |lineage: &Lineage| !doomed.contains(lineage) && origins.get(lineage).is_none_or(has_all);
-    let objects: Vec<_> = listing.objects.iter().filter(|object| may_build_on(&object.name.lineage)).cloned().collect();
-    let chains = Chains::new(&objects, |_| true);
-    let usable = |state: Position| {
-        let plan = chains.plan(state.lineage, None, Goal::Exactly(state.txid)).ok()?;
-        let path = format!("{database}/{}", objects[plan.steps.first()?.object].name);
-        let copied = listed.iter().find(|object| object.name == path)?.modified;
+    let now = context.log.cluster_time().unwrap_or_else(UnixMillis::now);
+    let most = copy.bytes.max(named.windows.snapshot_min_bytes).saturating_mul(MAX_BYTES_FACTOR);
+    let is_usable = |chain: &Chain| {
         // Lifecycle rules rely on a whole copy in each `snapshot-interval`, whichever container uploads it.
-        let is_recent = copied.is_none_or(|copied| after(copied, windows.snapshot_interval) > now);
-        let is_quick = lineages_in(&plan, &objects) < MAX_LINEAGES && plan.bytes(&objects) <= most;
-        (is_recent && is_quick).then_some(Base { state, copied })
+        let is_recent = chain.copied.is_none_or(|copied| after(copied, named.windows.snapshot_interval) > now);
+        // The previous owner may be deleting what is before the newest snapshot.
+        let is_kept = chain.snapshot == newest.snapshot && chain.is_for(&backup, recipients);
+        is_recent && is_kept && chain.bytes <= most && chain.end.txid < copy.last
     };
-    let others = || objects.iter().map(|object| object.name).filter(|name| name.lineage != copy.lineage);
-
-    let noted = origin.parent.map(|state| Position {
-        lineage: Lineage(state.lineage),
-        txid: Txid(state.txid),
-        checksum: Checksum(state.checksum),
-    });
-    let ends = others().map(|name| Position { lineage: name.lineage, txid: name.last, checksum: name.checksum_after });
-    let same = noted.into_iter().filter(|noted| noted.txid > Txid::NONE).chain(ends);
-    let same = same.filter(|state| state.checksum == copy.checksum_after && state.lineage != copy.lineage);
-    if let Some(base) = same.filter_map(&usable).max_by_key(|base| (base.state.lineage, base.state.txid)) {
-        return Ok(Found::State(base, None));
+    if last.checksum == copy.checksum_after && is_usable(&newest) {
+        return Ok(Found::State(newest, None));
     }
-
-    let Some(newest) = others().map(|name| name.lineage).max() else { return Ok(Found::Nothing) };
-    let parent = match noted {
-        Some(noted) => noted.lineage,
-        // Without a note in the database's file, the same machine and path say that it is the same database.
-        None => match origins.get(&newest) {
-            Some(other) if other.agent_label == origin.agent_label => newest,
-            _ => return Ok(Found::Nothing),
-        },
+    let lists = lists_of(&backup).filter(|list| list.size <= copy.bytes && list.name.page_size == copy.page_size);
+    let list = lists.map(|list| list.name).max_by_key(|list| list.state.txid);
+    let Some((list, chain)) = list.and_then(|list| Some((list, Chain::to(&backup, list.state).filter(is_usable)?)))
+    else {
+        return Ok(Found::Useless("it has no page hashes of a recent state that can be restored quickly"));
     };
-    if !others().any(|name| name.lineage == parent) {
-        return Ok(Found::Nothing);
-    }
-    // A cluster that was lost at once has left no list, but one before it may have.
-    for lineage in listing.line_of(parent).into_iter().rev().take(MAX_LINEAGES) {
-        let prefix = format!("{database}/{}", hash_lists(lineage));
-        let lists = place.list(&prefix).await?.into_iter().filter(|object| object.size <= copy.bytes);
-        let lists = lists.filter_map(|object| {
-            let name: HashListName = object.name.strip_prefix(database.as_str())?.strip_prefix('/')?.parse().ok()?;
-            Some((name, usable(name.state).filter(|_| name.page_size == copy.page_size)?))
-        });
-        if let Some(found) = lists.max_by_key(|(list, _)| list.state.txid) {
-            return with_hashes(place, database, found).await;
+    match read(&*named.destination, &format!("{database}/{list}")).await {
+        Ok(hashes) if sum(&hashes) == list.state.checksum => Ok(Found::State(chain, Some(hashes))),
+        Ok(_) | Err(DestinationError::Refused { .. } | DestinationError::NotFound { .. }) => {
+            Ok(Found::Useless("its page hashes are damaged, or this cluster has no key for them"))
         }
-    }
-    Ok(Found::Useless("it has no page hashes of a recent state that can be restored quickly"))
-}
-
-/// The state of a `list`, with its hashes.
-async fn with_hashes(
-    place: &dyn Destination,
-    database: &DatabaseName,
-    (list, base): (HashListName, Base),
-) -> Result<Found, DestinationError> {
-    match read(place, &format!("{database}/{list}")).await {
-        Ok(hashes) if sum(&hashes) == list.state.checksum => Ok(Found::State(base, Some(hashes))),
-        // A damaged list cannot be decrypted.
-        Ok(_) | Err(DestinationError::Refused { .. }) => Ok(Found::Useless("its page hashes are damaged")),
         Err(error) => Err(error),
     }
-}
-
-/// Through how many lineages a plan leads.
-fn lineages_in(plan: &Plan, objects: &[SourceObject]) -> usize {
-    1 + plan.steps.iter().filter(|step| objects[step.object].name.base.is_some()).count()
 }
 
 fn sum(hashes: &[Checksum]) -> Checksum {
@@ -240,11 +158,10 @@ fn difference(
 ) -> ByteStream {
     let header = SegmentHeader {
         page_size: copy.page_size,
-        lineage: copy.lineage,
-        first: copy.first,
+        first: state.txid.next(),
         last: copy.last,
         checksum_before: state.checksum,
-        kind: SegmentKind::Resync,
+        kind: SegmentKind::Squashed,
     };
     let mut encoder = SegmentEncoder::new(header);
     let Some(hashes) = hashes else {

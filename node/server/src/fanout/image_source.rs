@@ -8,8 +8,8 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use seawall_destination::ByteStream;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::hash_list::{HASH_BYTES, HashListName};
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::hash_list::HASH_BYTES;
+use seawall_proto::position::{Incarnation, PageSize, Position, Txid};
 use seawall_replica::store::image::ImageStore;
 
 /// How long to wait until an image is folded far enough.
@@ -30,7 +30,9 @@ pub struct Merged {
 /// The hashes of a database's pages.
 pub struct PageHashes {
     /// The state that has these pages.
-    pub name: HashListName,
+    pub state: Position,
+    /// Their size.
+    pub page_size: PageSize,
     /// The length of the list, in bytes.
     pub bytes: u64,
     /// The list, as [`seawall_proto::hash_list`] describes it.
@@ -43,7 +45,7 @@ pub trait ImageSource: Send + Sync + 'static {
     fn wait_ready(
         &self,
         database: &DatabaseName,
-        lineage: Lineage,
+        incarnation: Incarnation,
         at_least: Txid,
     ) -> BoxFuture<'static, io::Result<()>>;
 
@@ -52,6 +54,7 @@ pub trait ImageSource: Send + Sync + 'static {
     fn merged(
         &self,
         database: &DatabaseName,
+        incarnation: Incarnation,
         after: Position,
         at_least: Txid,
     ) -> BoxFuture<'static, io::Result<Merged>>;
@@ -60,33 +63,34 @@ pub trait ImageSource: Send + Sync + 'static {
     fn hashes(
         &self,
         database: &DatabaseName,
-        lineage: Lineage,
+        incarnation: Incarnation,
         at_least: Txid,
     ) -> BoxFuture<'static, io::Result<PageHashes>>;
 }
 
-fn none_of(database: &DatabaseName, lineage: Lineage) -> io::Error {
-    io::Error::new(io::ErrorKind::NotFound, format!("this node has no image of {database}@{lineage}"))
+fn none_of(database: &DatabaseName) -> io::Error {
+    io::Error::new(io::ErrorKind::NotFound, format!("this node has no image of {database}"))
 }
 
 impl ImageSource for ImageStore {
     fn wait_ready(
         &self,
         database: &DatabaseName,
-        lineage: Lineage,
+        incarnation: Incarnation,
         at_least: Txid,
     ) -> BoxFuture<'static, io::Result<()>> {
-        let image = self.get(database, lineage).ok_or_else(|| none_of(database, lineage));
+        let image = self.get(database, incarnation).ok_or_else(|| none_of(database));
         async move { image?.wait_folded(at_least, FOLD_TIMEOUT).await.map(drop).map_err(io::Error::other) }.boxed()
     }
 
     fn merged(
         &self,
         database: &DatabaseName,
+        incarnation: Incarnation,
         after: Position,
         at_least: Txid,
     ) -> BoxFuture<'static, io::Result<Merged>> {
-        let image = self.get(database, after.lineage).ok_or_else(|| none_of(database, after.lineage));
+        let image = self.get(database, incarnation).ok_or_else(|| none_of(database));
         async move {
             let image = image?;
             let status = image.wait_folded(at_least, FOLD_TIMEOUT).await.map_err(io::Error::other)?;
@@ -103,19 +107,23 @@ impl ImageSource for ImageStore {
     fn hashes(
         &self,
         database: &DatabaseName,
-        lineage: Lineage,
+        incarnation: Incarnation,
         at_least: Txid,
     ) -> BoxFuture<'static, io::Result<PageHashes>> {
-        let image = self.get(database, lineage).ok_or_else(|| none_of(database, lineage));
+        let image = self.get(database, incarnation).ok_or_else(|| none_of(database));
         async move {
             let image = image?;
             let status = image.wait_folded(at_least, FOLD_TIMEOUT).await.map_err(io::Error::other)?;
             let reader = image.reader(status.reading_limit()).await.map_err(io::Error::other)?;
             let manifest = reader.manifest();
-            let name = HashListName { state: manifest.position, page_size: manifest.page_size };
             let encode = |hashes: Vec<u64>| -> Bytes { hashes.into_iter().flat_map(u64::to_le_bytes).collect() };
             let content = reader.hashes(HASHES_AT_ONCE).map(move |read| read.map(encode).map_err(io::Error::other));
-            Ok(PageHashes { name, bytes: u64::from(manifest.page_count) * HASH_BYTES, content: content.boxed() })
+            Ok(PageHashes {
+                state: manifest.position,
+                page_size: manifest.page_size,
+                bytes: u64::from(manifest.page_count) * HASH_BYTES,
+                content: content.boxed(),
+            })
         }
         .boxed()
     }

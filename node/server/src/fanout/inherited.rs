@@ -28,7 +28,7 @@ impl RestoreSource for Inherited<'_> {
         self.source.list(breadth)
     }
 
-    fn take_over(&self) -> BoxFuture<'_, Option<bool>> {
+    fn take_over(&self) -> BoxFuture<'_, bool> {
         Box::pin(self.successor.take_over(self.database, &self.holder))
     }
 

@@ -6,7 +6,7 @@ use seawall_destination::Windows;
 use seawall_host::time::UnixMillis;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::object_name::Level;
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Position, Txid};
 use seawall_proto::v1;
 
 /// The newest state that the objects of a level, or of one above it, lead to.
@@ -26,8 +26,8 @@ impl Mark {
     }
 
     /// The state itself.
-    pub(super) fn position(self, lineage: Lineage) -> Position {
-        Position { lineage, txid: self.txid, checksum: self.checksum }
+    pub(super) fn position(self) -> Position {
+        Position { txid: self.txid, checksum: self.checksum }
     }
 }
 
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     fn state(txid: u64) -> Position {
-        Position { lineage: Lineage(1), txid: Txid(txid), checksum: Checksum(txid * 7) }
+        Position { txid: Txid(txid), checksum: Checksum(txid * 7) }
     }
 
     fn windows() -> Windows {
@@ -135,7 +135,7 @@ mod tests {
     fn the_first_window_is_not_merged_and_the_next_ones_are_after_their_interval() {
         let first = Marks::default().after_window(state(5), seconds(100));
         assert_eq!(first.due(Txid(5), &windows(), seconds(9_000)), None);
-        assert_eq!(first.one.position(Lineage(1)), state(5));
+        assert_eq!(first.one.position(), state(5));
         let next = first.after_window(state(8), seconds(200)).after_window(state(9), seconds(205));
         assert_eq!(next.due(Txid(9), &windows(), seconds(203)), Some((Level::One, Duration::from_secs(7))));
         assert_eq!(next.due(Txid(9), &windows(), seconds(150)), Some((Level::Two, Duration::ZERO)), "a wrong clock");

@@ -7,7 +7,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use seawall_host::time::UnixMillis;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1;
 use seawall_replica::consensus::{Changes, LogPin, ProposeError, Replica};
 use seawall_replica::space::destination_limit;
@@ -19,21 +19,26 @@ pub trait CommittedLog: Send + Sync + 'static {
     fn cluster_uuid(&self) -> Bytes;
     fn databases(&self) -> Vec<DatabaseName>;
     fn database(&self, name: &DatabaseName) -> Option<DatabaseView>;
-    fn name_key(&self, name: &DatabaseName, lineage: Lineage) -> Option<[u8; 16]>;
+    fn name_key(&self, name: &DatabaseName) -> Option<[u8; 16]>;
     fn removed(&self) -> Vec<RemovedDatabase>;
-    fn due_for_removal(&self, now_ms: i64) -> Vec<(DatabaseName, Lineage)>;
+    fn being_deleted(&self, name: &DatabaseName) -> Option<RemovedDatabase>;
+    fn due_for_removal(&self, now_ms: i64) -> Vec<(DatabaseName, Incarnation)>;
     fn changes(&self, reason: &'static str) -> Box<dyn LogChanges>;
-    fn segments(&self, name: &DatabaseName, lineage: Lineage, after: Txid, limit: usize) -> Vec<SegmentRecord>;
+    fn segments(&self, name: &DatabaseName, incarnation: Incarnation, after: Txid, limit: usize) -> Vec<SegmentRecord>;
     fn segment_bytes<'a>(&'a self, record: &'a SegmentRecord) -> BoxFuture<'a, io::Result<Option<Vec<Bytes>>>>;
     /// One part of a segment, so that a large one need not be in memory as a whole.
     fn segment_part<'a>(&'a self, record: &'a SegmentRecord, part: usize) -> BoxFuture<'a, io::Result<Option<Bytes>>>;
     fn propose(&self, command: v1::Command) -> BoxFuture<'static, Result<Applied, ProposeError>>;
-    fn continue_after<'a>(&'a self, name: &'a DatabaseName, last: Txid) -> BoxFuture<'a, Result<(), ProposeError>>;
     fn leadership(&self) -> Leadership;
     fn cluster_time(&self) -> Option<UnixMillis>;
     fn pin(&self, name: &DatabaseName, reason: &'static str, from: Txid) -> Box<dyn Pin>;
     /// Bytes of log that one destination may keep.
     fn destination_limit(&self) -> u64;
+
+    /// The segment that has or skips `txid`, if the position log reaches back that far.
+    fn segment_with(&self, name: &DatabaseName, incarnation: Incarnation, txid: Txid) -> Option<SegmentRecord> {
+        self.segments(name, incarnation, Txid(txid.0.checked_sub(1)?), 1).pop().filter(|record| record.first <= txid)
+    }
 }
 
 /// Tells which databases changed. [`Changes`] documents the methods.
@@ -95,15 +100,19 @@ impl CommittedLog for Replica {
         Replica::database(self, name)
     }
 
-    fn name_key(&self, name: &DatabaseName, lineage: Lineage) -> Option<[u8; 16]> {
-        Replica::name_key(self, name, lineage)
+    fn name_key(&self, name: &DatabaseName) -> Option<[u8; 16]> {
+        Replica::name_key(self, name)
+    }
+
+    fn being_deleted(&self, name: &DatabaseName) -> Option<RemovedDatabase> {
+        Replica::being_deleted(self, name)
     }
 
     fn removed(&self) -> Vec<RemovedDatabase> {
         Replica::removed(self)
     }
 
-    fn due_for_removal(&self, now_ms: i64) -> Vec<(DatabaseName, Lineage)> {
+    fn due_for_removal(&self, now_ms: i64) -> Vec<(DatabaseName, Incarnation)> {
         Replica::due_for_removal(self, now_ms)
     }
 
@@ -111,8 +120,8 @@ impl CommittedLog for Replica {
         Box::new(Replica::changes(self, reason))
     }
 
-    fn segments(&self, name: &DatabaseName, lineage: Lineage, after: Txid, limit: usize) -> Vec<SegmentRecord> {
-        Replica::segments(self, name, lineage, after, limit)
+    fn segments(&self, name: &DatabaseName, incarnation: Incarnation, after: Txid, limit: usize) -> Vec<SegmentRecord> {
+        Replica::segments(self, name, incarnation, after, limit)
     }
 
     fn segment_bytes<'a>(&'a self, record: &'a SegmentRecord) -> BoxFuture<'a, io::Result<Option<Vec<Bytes>>>> {
@@ -134,10 +143,6 @@ impl CommittedLog for Replica {
 
     fn propose(&self, command: v1::Command) -> BoxFuture<'static, Result<Applied, ProposeError>> {
         Replica::propose(self, command, Bytes::new())
-    }
-
-    fn continue_after<'a>(&'a self, name: &'a DatabaseName, last: Txid) -> BoxFuture<'a, Result<(), ProposeError>> {
-        Replica::continue_after(self, name, last).boxed()
     }
 
     fn leadership(&self) -> Leadership {

@@ -10,7 +10,7 @@ use seawall_destination::{ByteStream, Creation, Destination, DestinationError};
 use seawall_host::probe::{mutant, sometimes};
 use seawall_host::task;
 use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::{Position, Txid};
+use seawall_proto::position::{Incarnation, Position, Txid};
 
 use super::upload::{self, UploadError};
 use super::uploader_context::UploaderContext;
@@ -20,6 +20,9 @@ use super::uploader_context::UploaderContext;
 pub(super) struct Merge {
     /// 1, 2 or snapshot.
     pub(super) level: Level,
+    pub(super) incarnation: Incarnation,
+    /// The number for its name.
+    pub(super) start: u64,
     /// The state that it continues; a snapshot continues the empty database.
     pub(super) after: Position,
     /// It leads to this txid or a later one.
@@ -36,26 +39,20 @@ enum Content {
 
 /// Uploads the object. Returns the state that it leads to, and its length in bytes.
 pub(super) async fn upload_merged(context: &UploaderContext, merge: Merge) -> Result<(Position, u64), UploadError> {
-    let Merge { level, after, at_least } = merge;
+    let Merge { level, incarnation, start, after, at_least } = merge;
     let limits = &context.limits;
     let database = &context.target.database;
     // Wait before taking a turn, so that an image that is behind, perhaps for long, does not block other databases.
-    context.images.wait_ready(database, after.lineage, at_least).await.map_err(UploadError::Image)?;
+    context.images.wait_ready(database, incarnation, at_least).await.map_err(UploadError::Image)?;
     let Ok(_turn) = limits.merges.acquire().await else { return Err(task::JoinError::Cancelled.into()) };
     let most = limits.destination.windows.upload_bytes;
     let kib = u32::try_from(most >> 10).unwrap_or(u32::MAX).max(1);
     let Ok(_room) = limits.memory.acquire_many(kib).await else { return Err(task::JoinError::Cancelled.into()) };
-    let merged = context.images.merged(database, after, at_least).await.map_err(UploadError::Image)?;
+    let merged = context.images.merged(database, incarnation, after, at_least).await.map_err(UploadError::Image)?;
     let position = merged.position;
-    let name = ObjectName {
-        lineage: position.lineage,
-        level,
-        first: after.txid.next(),
-        last: position.txid,
-        checksum_after: position.checksum,
-        base: None,
-    };
-    if position.lineage != after.lineage || position.txid < at_least {
+    let name =
+        ObjectName { level, first: after.txid.next(), last: position.txid, checksum_after: position.checksum, start };
+    if position.txid < at_least {
         return Err(UploadError::Inconsistent {
             database: database.clone(),
             first: at_least,

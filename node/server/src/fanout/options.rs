@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use seawall_history::{Generation, Takeover};
+use seawall_history::{Generation, GenerationId, Takeover};
 use seawall_host::backoff::Backoff;
-use seawall_proto::position::Epoch;
+use seawall_proto::v1;
+
+use super::CommittedLog;
 
 /// Options that apply to all destinations. The destinations have options of their own, too.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,21 +32,15 @@ pub struct FanoutOptions {
     pub retry_most: Duration,
     /// Whether another cluster may take a database over from this one.
     pub takeover: Takeover,
-    /// Where a single machine runs: its records tell it from a copy of its data directory that runs elsewhere. 0 for
-    /// other clusters.
-    pub place: u64,
+    /// Whether this is `seawall run` on one machine. Each of its starts begins a generation.
+    pub is_single_machine: bool,
 }
 
 impl FanoutOptions {
-    /// Whether this is a single machine.
-    pub(super) const fn is_single_machine(&self) -> bool {
-        self.place != 0
-    }
-
-    /// The generation of the `cluster` with these options, for a database that was last `forced_in` this epoch.
-    pub(super) fn generation(&self, cluster: &[u8], forced_in: Epoch) -> Generation {
-        let cluster = cluster.try_into().unwrap_or_default();
-        Generation { cluster, place: self.place, takeover: self.takeover, forced_in }
+    /// A database's `generation` as the author of records.
+    pub(crate) fn generation(&self, log: &dyn CommittedLog, generation: &v1::Generation) -> Generation {
+        let (id, cluster) = (GenerationId(generation.id), log.cluster_uuid()[..].try_into().unwrap_or_default());
+        Generation { id, cluster, index: generation.index, takeover: self.takeover }
     }
 
     /// The waits after failures.
@@ -66,7 +62,7 @@ impl Default for FanoutOptions {
             retry_first: Duration::from_secs(1),
             retry_most: Duration::from_secs(60),
             takeover: Takeover::Auto,
-            place: 0,
+            is_single_machine: false,
         }
     }
 }

@@ -6,19 +6,22 @@ use seawall_destination::Windows;
 use seawall_host::time::{Instant, UnixMillis};
 use seawall_proto::checksum::Checksum;
 use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Incarnation, Position, Txid};
 use seawall_proto::v1;
 use seawall_replica::state::SegmentRecord;
 
+use super::inheritance::Chain;
 use super::levels::{Mark, Marks, until};
 
 /// What a destination has of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct UploadProgress {
-    /// The lineage that this is about.
-    pub(super) lineage: Lineage,
+    /// The incarnation that this is about.
+    pub(super) incarnation: Incarnation,
     /// The state at exactly this txid can be rebuilt from there.
     pub(super) watermark: Txid,
+    /// The transactions up to this one were not uploaded from the log: other clusters left them, or nobody did.
+    pub(super) inherited: Txid,
     /// The newest snapshot there; 0 if none.
     pub(super) snapshot: Txid,
     /// Bytes of merged objects uploaded since that snapshot, or of level 0 if nothing is merged: roughly what a restore
@@ -31,12 +34,13 @@ pub(super) struct UploadProgress {
 }
 
 impl UploadProgress {
-    /// The progress that the cluster agreed on; empty if that was about another lineage.
-    pub(super) fn replicated(lineage: Lineage, progress: Option<&v1::DestinationProgress>) -> Self {
-        match progress.filter(|progress| progress.lineage == lineage.0) {
+    /// The progress that the cluster agreed on.
+    pub(super) fn replicated(incarnation: Incarnation, progress: Option<&v1::DestinationProgress>) -> Self {
+        match progress {
             Some(progress) => Self {
-                lineage,
+                incarnation,
                 watermark: Txid(progress.watermark),
+                inherited: Txid(progress.inherited),
                 snapshot: Txid(progress.snapshot),
                 bytes_since_snapshot: progress.bytes_since_snapshot,
                 snapshot_time: UnixMillis(progress.snapshot_time_ms),
@@ -46,8 +50,9 @@ impl UploadProgress {
                 },
             },
             None => Self {
-                lineage,
+                incarnation,
                 watermark: Txid::NONE,
+                inherited: Txid::NONE,
                 snapshot: Txid::NONE,
                 bytes_since_snapshot: 0,
                 snapshot_time: UnixMillis(0),
@@ -56,9 +61,24 @@ impl UploadProgress {
         }
     }
 
-    /// Whether the destination has nothing of the lineage.
+    /// Whether the destination has nothing from this cluster.
     pub(super) fn is_nothing(&self) -> bool {
         self.watermark == Txid::NONE && self.snapshot == Txid::NONE
+    }
+
+    /// Whether the cluster has added nothing to what it found there. It then does not start for an object that is
+    /// merely due: it could no longer give the database back.
+    pub(super) fn is_inherited(&self) -> bool {
+        self.inherited == self.watermark
+    }
+
+    /// This progress once uploads go on from the end of `chain`, which is there.
+    pub(super) fn after_inherited(mut self, chain: &Chain, now: UnixMillis) -> Self {
+        (self.watermark, self.inherited) = (chain.end.txid, chain.end.txid);
+        self.marks = self.marks.after_merged(Level::Snapshot, chain.end, self.watermark, now);
+        (self.snapshot, self.bytes_since_snapshot) = (chain.snapshot, chain.later_bytes);
+        self.snapshot_time = chain.copied.map_or(now, |copied| copied.min(now));
+        self
     }
 
     /// This progress after an object of level 0 that leads to `state`; `bytes` of it count towards the next snapshot.
@@ -139,7 +159,9 @@ impl Window {
 
     /// Adds the next segment if it fits. A window stays within its limits, unless it is a single larger segment.
     pub(super) fn take(&mut self, record: SegmentRecord, now: Instant, limits: WindowLimits) -> Taken {
-        if record.first > self.last().next() || record.last <= self.last() {
+        // Only the first segment has all pages. Any other that skips txids continues a state that may not be there.
+        let is_skip = record.is_skip && record.first > Txid(1);
+        if record.first > self.last().next() || record.last <= self.last() || is_skip {
             return Taken::Gap;
         }
         if let Some(last) = self.segments.last() {
@@ -160,15 +182,9 @@ impl Window {
         Taken::Yes
     }
 
-    /// The first copy of the database, if the window begins with it.
+    /// The first copy of the database, if that is what the window has, and it continues a history.
     pub(super) fn first_copy(&self) -> Option<&SegmentRecord> {
-        self.segments.first().filter(|first| (first.first, first.last) == (Txid(1), Txid(1)))
-    }
-
-    /// Leaves the rest to the next window.
-    pub(super) fn keep_first(&mut self) {
-        self.segments.truncate(1);
-        self.bytes = self.segments.iter().map(|first| first.bytes).sum();
+        self.segments.first().filter(|first| first.first == Txid(1) && first.is_skip)
     }
 
     /// Closes the window: once an upload has been tried, it is retried with the same segments.
@@ -179,11 +195,7 @@ impl Window {
     /// The state that its last transaction leads to. If the window is empty, only the txid is known.
     pub(super) fn state(&self) -> Position {
         let last = self.segments.last();
-        Position {
-            lineage: last.map_or(Lineage(0), |record| record.lineage),
-            txid: self.last(),
-            checksum: last.map_or(Checksum::EMPTY, |record| record.checksum_after),
-        }
+        Position { txid: self.last(), checksum: last.map_or(Checksum::EMPTY, |record| record.checksum_after) }
     }
 
     /// The last transaction in the window; if it is empty, the one before it.
@@ -212,16 +224,11 @@ impl Window {
     }
 
     /// The object that this window becomes, and the checksum before it.
-    pub(super) fn object(&self) -> Option<(ObjectName, Checksum)> {
+    pub(super) fn object(&self, start: u64) -> Option<(ObjectName, Checksum)> {
         let (first, last) = (self.segments.first()?, self.segments.last()?);
-        let name = ObjectName {
-            lineage: last.lineage,
-            level: Level::Log,
-            first: first.first,
-            last: last.last,
-            checksum_after: last.checksum_after,
-            base: None,
-        };
+        let level = if first.is_skip { Level::Snapshot } else { Level::Log };
+        let name =
+            ObjectName { level, first: first.first, last: last.last, start, checksum_after: last.checksum_after };
         Some((name, first.checksum_before))
     }
 }

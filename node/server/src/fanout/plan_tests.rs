@@ -11,7 +11,7 @@ fn at(seconds: u64) -> Instant {
 
 fn record(first: u64, last: u64, bytes: u64) -> SegmentRecord {
     SegmentRecord {
-        lineage: Lineage(1),
+        incarnation: Incarnation(1),
         epoch: Epoch(1),
         first: Txid(first),
         last: Txid(last),
@@ -21,6 +21,7 @@ fn record(first: u64, last: u64, bytes: u64) -> SegmentRecord {
         page_size: PageSize::new(4096).unwrap(),
         page_count: 10,
         bytes,
+        is_skip: false,
         entries: vec![last],
     }
 }
@@ -32,11 +33,11 @@ fn windows() -> Windows {
 const LIMITS: WindowLimits = WindowLimits { bytes: 1000, segments: 50 };
 
 fn state(txid: u64) -> Position {
-    Position { lineage: Lineage(1), txid: Txid(txid), checksum: Checksum(txid) }
+    Position { txid: Txid(txid), checksum: Checksum(txid) }
 }
 
 fn progress(watermark: u64) -> UploadProgress {
-    let progress = UploadProgress::replicated(Lineage(1), None);
+    let progress = UploadProgress::replicated(Incarnation(1), None);
     UploadProgress { watermark: Txid(watermark), ..progress }
 }
 
@@ -204,10 +205,23 @@ fn no_snapshot_is_asked_for_where_the_newest_one_is_ahead_of_level_0() {
 }
 
 #[test]
-fn progress_of_another_lineage_counts_for_nothing() {
-    let replicated = v1::DestinationProgress { lineage: 1, watermark: 8, ..Default::default() };
-    assert_eq!(UploadProgress::replicated(Lineage(1), Some(&replicated)).watermark, Txid(8));
-    assert_eq!(UploadProgress::replicated(Lineage(2), Some(&replicated)).watermark, Txid::NONE);
+fn a_first_segment_that_skips_txids_is_a_snapshot_and_a_later_one_is_a_gap() {
+    let skip = |first, last| SegmentRecord { is_skip: true, ..record(first, last, 5) };
+    let mut window = Window::new(Txid(0));
+    assert_eq!(window.take(skip(1, 41), at(1), LIMITS), Taken::Yes);
+    assert_eq!(window.take(record(42, 42, 5), at(1), LIMITS), Taken::Full);
+    assert_eq!(
+        window.object(5).map(|(name, _)| (name.level, name.last, name.start)),
+        Some((Level::Snapshot, Txid(41), 5))
+    );
+    assert_eq!(Window::new(Txid(7)).take(skip(8, 41), at(1), LIMITS), Taken::Gap);
+}
+
+#[test]
+fn another_claim_begins_a_new_window() {
+    let mut window = Window::new(Txid(0));
+    window.take(record(1, 1, 5), at(1), LIMITS);
+    assert_eq!(window.take(SegmentRecord { epoch: Epoch(2), ..record(2, 2, 5) }, at(1), LIMITS), Taken::Full);
 }
 
 #[test]
@@ -264,7 +278,7 @@ proptest! {
                     break;
                 }
             }
-            let (name, before) = window.object().unwrap();
+            let (name, before) = window.object(2).unwrap();
             prop_assert_eq!(name.first, watermark.next());
             prop_assert_eq!(before, Checksum(watermark.0));
             prop_assert!(window.bytes() <= LIMITS.bytes || window.segments().len() == 1);

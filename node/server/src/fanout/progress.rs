@@ -50,13 +50,13 @@ impl Reporter {
         Self { log, options, pending: Mutex::default(), wake: Notify::new() }
     }
 
-    /// Adds the progress of an uploader, with the record that it holds. `retention_due` is when its first object may expire; `urgent` says that
-    /// someone is waiting.
+    /// Adds the progress of an uploader, with what the cluster should remember of its look. `retention_due` is when its
+    /// first object may expire; `urgent` says that someone is waiting.
     pub(super) fn report(
         &self,
         database: &DatabaseName,
         destination: &NamedDestination,
-        (progress, held): (UploadProgress, Option<v1::HeldRecord>),
+        (progress, look): (UploadProgress, Option<v1::Look>),
         retention_due: UnixMillis,
         urgent: bool,
     ) {
@@ -64,21 +64,21 @@ impl Reporter {
         let message = v1::DestinationProgress {
             database: database.to_string(),
             destination: destination.name.clone(),
-            lineage: progress.lineage.0,
+            incarnation: progress.incarnation.0,
             watermark: progress.watermark.0,
             snapshot: progress.snapshot.0,
             bytes_since_snapshot: progress.bytes_since_snapshot,
             snapshot_time_ms: progress.snapshot_time.0,
             detached: false,
-            ahead: None,
+            inherited: progress.inherited.0,
             level_one: Some(progress.marks.one.into()),
             level_two: Some(progress.marks.two.into()),
-            floors: Vec::new(),
+            floors: None,
             retention_due_ms: retention_due.0,
             url_checksum: url_checksum(destination),
             newest_ms,
             oldest_ms: newest_ms,
-            held,
+            look,
         };
         let mut pending = self.pending();
         if pending.forgotten.contains(&destination.name) {
@@ -93,11 +93,11 @@ impl Reporter {
 
     /// When the state at the watermark was committed; 0 if there is none, or if the log no longer says.
     fn commit_time_ms(&self, database: &DatabaseName, progress: UploadProgress) -> i64 {
-        let UploadProgress { lineage, watermark, .. } = progress;
+        let UploadProgress { incarnation, watermark, .. } = progress;
         let head = self.log.database(database).map(|view| view.head).filter(|head| head.txid == watermark.0);
         let logged = || {
             let before = Txid(watermark.0.checked_sub(1)?);
-            let record = self.log.segments(database, lineage, before, 1).pop();
+            let record = self.log.segments(database, incarnation, before, 1).pop();
             record.filter(|record| record.first <= watermark).map(|record| record.commit_time_ms)
         };
         head.map(|head| head.commit_time_ms).or_else(logged).unwrap_or_default()

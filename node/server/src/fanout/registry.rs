@@ -6,11 +6,11 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 use seawall_host::time::{Instant, UnixMillis};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::Txid;
 use tokio::sync::Notify;
 
 use super::Destinations;
-use super::handovers::RecordedCopy;
+use super::FanoutOptions;
 use super::lag_history::LagHistory;
 use super::plan::UploadProgress;
 use super::progress::Reporter;
@@ -50,25 +50,12 @@ pub(super) struct Entries {
 pub(super) struct IdleUploader {
     /// What the destination has.
     pub(super) progress: UploadProgress,
-    /// What this leader has recorded there.
-    pub(super) recorded_origin: RecordedOrigin,
+    /// The size of the database, in bytes, when its page hashes were last uploaded there; 0 if they never were.
+    pub(super) hashed_bytes: u64,
     /// What this leader knows of the records there.
     pub(super) tenure: Tenure,
     /// When an upload last succeeded under this leader.
     pub(super) last_success: Option<UnixMillis>,
-}
-
-/// What a leader has recorded at a destination before its first upload.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct RecordedOrigin {
-    /// The lineage whose origin is there.
-    pub(super) lineage: Lineage,
-    /// Whether other lineages are there, and this leader has not looked yet whether they have expired.
-    pub(super) has_earlier: bool,
-    /// The size of the database, in bytes, when its page hashes were last uploaded there; 0 if they never were.
-    pub(super) hashed_bytes: u64,
-    /// The copy of the database that the cluster follows, as far as the destination knows.
-    pub(super) copy: RecordedCopy,
 }
 
 /// A request to an uploader.
@@ -95,11 +82,17 @@ impl UploaderRegistry {
 /// A handle to the fan-out. Clones share its state.
 #[derive(Clone)]
 pub struct FanoutHandle {
+    pub(super) options: FanoutOptions,
     pub(super) destinations: Destinations,
     pub(super) registry: Arc<UploaderRegistry>,
 }
 
 impl FanoutHandle {
+    /// How the node uploads.
+    pub const fn options(&self) -> &FanoutOptions {
+        &self.options
+    }
+
     /// The status of every database at every destination, sorted by name; empty unless this node is the leader.
     pub fn status(&self) -> Vec<UploadStatus> {
         let now = Instant::now();
@@ -172,13 +165,15 @@ impl FanoutHandle {
         self.uploaders_of(database).into_iter().filter_map(fenced).collect()
     }
 
-    /// Whether another generation has the database, and nothing up to `txid` is left to upload.
-    pub(crate) fn is_handed_over(&self, database: &DatabaseName, txid: Txid) -> bool {
+    /// Whether another generation has the database, and nothing up to `txid` is left to upload. Only a look `since` then
+    /// counts: a claim may have changed everything after an earlier one.
+    pub(crate) fn is_taken_over(&self, database: &DatabaseName, txid: Txid, since: Instant) -> bool {
         let states: Vec<_> = self.uploaders_of(database).iter().map(|uploader| uploader.state().clone()).collect();
         let is_done = |state: &Progressing| {
             state.watermark >= txid || state.fenced.as_ref().is_some_and(|fenced| !fenced.keeps_uploading)
         };
-        states.iter().any(|state| state.fenced.is_some()) && states.iter().all(is_done)
+        let is_fenced = |state: &Progressing| state.fenced.as_ref().is_some_and(|fenced| fenced.seen >= since);
+        states.iter().any(is_fenced) && states.iter().all(is_done)
     }
 
     fn uploaders_of(&self, database: &DatabaseName) -> Vec<Arc<UploaderState>> {

@@ -1,31 +1,22 @@
 use proptest::prelude::*;
-use seawall_proto::checksum::Checksum;
-use seawall_proto::object_name::ObjectName;
+use seawall_history::Timeline;
 
 use super::*;
+use crate::backup::testing::{backup, backup_of, name};
 
 const HOUR: Duration = Duration::from_hours(1);
 
 fn object(level: Level, first: u64, last: u64) -> SourceObject {
-    object_of(1, level, first, last)
+    SourceObject::listed(&"x".into(), name(level, first, last, 2), 10)
 }
 
-fn object_of(lineage: u64, level: Level, first: u64, last: u64) -> SourceObject {
-    let name = ObjectName {
-        lineage: Lineage(lineage),
-        level,
-        first: Txid(first),
-        last: Txid(last),
-        checksum_after: Checksum(last),
-        base: None,
-    };
-    SourceObject { origin: "x".into(), route: 0, name, size: 10, commit_time_ms: None }
+/// One transaction an hour: an object that ends with txid 5 was stored at five o'clock.
+fn stored(names: impl IntoIterator<Item = ObjectName>) -> Backup {
+    backup(names.into_iter().map(|name| Listed { name, size: 10, modified: Some(hours(name.last.0)) }))
 }
 
-/// One transaction an hour: txid 5 is of five o'clock.
-fn times(objects: &[SourceObject]) -> BTreeMap<(Lineage, Txid), UnixMillis> {
-    let known = objects.iter().map(|object| ((object.name.lineage, object.name.last), hours(object.name.last.0)));
-    known.collect()
+fn names(objects: &[SourceObject]) -> Vec<ObjectName> {
+    objects.iter().map(|object| object.name).collect()
 }
 
 fn hours(hours: u64) -> UnixMillis {
@@ -38,18 +29,13 @@ fn retention() -> Retention {
         snapshots: 1,
         transactions: 5 * HOUR,
         level_one: 20 * HOUR,
-        grace: HOUR,
+        grace: Duration::ZERO,
         deletion: Deletion::Expired,
     }
 }
 
-fn none() -> v1::Floors {
-    v1::Floors { lineage: 1, ..v1::Floors::default() }
-}
-
-fn judged(objects: &[SourceObject], retention: &Retention, now: u64) -> FloorChange {
-    let times = times(objects);
-    judge(&ListedHistory { objects, times: &times, newest: Lineage(1), now: hours(now) }, retention, none())
+fn judged(objects: &[SourceObject], retention: &Retention, now: u64) -> Expiry {
+    judge(&stored(names(objects)), retention, v1::Floors::default(), hours(now))
 }
 
 /// A snapshot every 16 hours, level 2 every 8, level 1 every 2, level 0 every hour.
@@ -72,7 +58,7 @@ fn regular(until: u64) -> Vec<SourceObject> {
     objects
 }
 
-fn floors(change: FloorChange) -> [u64; 4] {
+fn floors(change: Expiry) -> [u64; 4] {
     let floors = change.floors;
     [floors.level_zero, floors.level_one, floors.level_two, floors.snapshot]
 }
@@ -127,14 +113,64 @@ fn a_snapshot_that_objects_reach_over_is_not_where_history_begins() {
 
 #[test]
 fn a_state_of_unknown_age_is_young() {
+    let (backup, floors) = (backup_of(&names(&regular(100))), v1::Floors::default());
+    assert_eq!(judge(&backup, &retention(), floors, hours(1_000)), Expiry { floors, next: None, oldest: None });
+}
+
+#[test]
+fn the_grace_period_is_added_to_every_age() {
+    let (objects, graceful) = (regular(100), Retention { grace: 3 * HOUR, ..retention() });
+    for now in 100..160 {
+        assert_eq!(judged(&objects, &graceful, now + 3).floors, judged(&objects, &retention(), now).floors);
+    }
+}
+
+#[test]
+fn floors_never_fall_and_the_oldest_snapshot_that_stays_is_dated() {
+    let backup = stored(names(&regular(100)));
+    let first = judge(&backup, &retention(), v1::Floors::default(), hours(100));
+    assert_eq!(first.oldest, Some(hours(48)));
+    assert_eq!(judge(&backup, &retention(), first.floors, hours(0)).floors, first.floors);
+}
+
+#[test]
+fn objects_expire_by_the_clock_that_is_behind() {
+    let backup = stored(names(&regular(100)));
+    assert_eq!(store_time(&backup, hours(103), hours(100)), hours(103));
+    assert_eq!(store_time(&backup, hours(9_003), hours(9_000)), hours(103), "the cluster's is ahead");
+    assert_eq!(store_time(&backup, hours(53), hours(50)), hours(53), "the store's is ahead");
+}
+
+#[test]
+fn what_is_left_behind_stays_for_the_whole_age_and_replaces_nothing() {
+    let left = [name(Level::Log, 11, 12, 2), name(Level::Snapshot, 1, 12, 2)];
+    let backup = stored([name(Level::Log, 1, 10, 2), left[0], left[1], name(Level::Log, 11, 11, 5)]);
+    assert_eq!(deletable(&backup, &retention(), hours(51)), [""; 0]);
+    assert_eq!(judge(&backup, &retention(), v1::Floors::default(), hours(51)).next, Some(hours(52)));
+    for now in [52, 1_000] {
+        assert_eq!(deletable(&backup, &retention(), hours(now)), left.map(|name| name.to_string()));
+    }
+}
+
+#[test]
+fn the_objects_of_a_removed_database_go_at_once() {
+    let names = [name(Level::Snapshot, 1, 10, 2), name(Level::Log, 1, 3, 5)];
+    let backup = Backup { timeline: Timeline::removed(3).completed(3, &names), ..stored(names) };
+    assert_eq!(deletable(&backup, &retention(), hours(0)), [names[0].to_string()]);
+}
+
+#[test]
+fn a_history_of_many_generations_expires_like_that_of_one() {
     let objects = regular(100);
-    let times = BTreeMap::new();
-    let change = judge(
-        &ListedHistory { objects: &objects, times: &times, newest: Lineage(1), now: hours(1_000) },
-        &retention(),
-        none(),
-    );
-    assert_eq!(change, FloorChange { floors: none(), next: None });
+    // A deploy every hour.
+    let deployed = stored(objects.iter().map(|it| ObjectName { start: 3 * it.name.last.0, ..it.name }));
+    assert_eq!(deployed.history().count(), objects.len());
+    for now in [100, 130, 1_000] {
+        assert_eq!(
+            judge(&deployed, &retention(), v1::Floors::default(), hours(now)),
+            judged(&objects, &retention(), now)
+        );
+    }
 }
 
 #[test]
@@ -186,9 +222,9 @@ proptest! {
             snapshots: count,
             ..retention()
         };
-        let FloorChange { floors, .. } = judged(&objects, &retention, now);
-        let all = reachable(&objects, &|_| true, Lineage(1));
-        let left = reachable(&objects, &|index: usize| !is_below(&floors, &objects[index].name), Lineage(1));
+        let Expiry { floors, .. } = judged(&objects, &retention, now);
+        let all = reachable(&objects, &|_| true);
+        let left = reachable(&objects, &|index: usize| !is_below(&floors, &objects[index].name));
         let states = |reaches: &[Reach]| {
             let states = reaches.iter().flat_map(|reach| reach.txids.start().0..=reach.txids.end().0);
             states.collect::<std::collections::BTreeSet<u64>>()

@@ -6,7 +6,7 @@ use parking_lot::{Mutex, MutexGuard};
 use seawall_host::probe::mutant;
 use seawall_host::time::{Instant, UnixMillis};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use tokio::sync::Notify;
 
 use super::metrics::UploaderMetrics;
@@ -92,7 +92,9 @@ pub(super) struct Progressing {
     /// A new snapshot at this txid or later was requested: no other object there leads to it any more.
     pub(super) snapshot_wanted: Option<Txid>,
     /// The last head that the uploader was told about.
-    pub(super) last_head: Option<(Lineage, Txid)>,
+    pub(super) last_head: Option<(Incarnation, Txid)>,
+    /// The same for the index of the generation.
+    pub(super) last_generation: u64,
     /// Set while the uploader has nothing to do.
     pub(super) idle: Option<IdleUploader>,
     /// A window is being uploaded.
@@ -132,13 +134,22 @@ impl UploaderState {
         self.state.lock()
     }
 
-    /// Tells the uploader about the head, which may be new. Its task may be busy with a long upload.
-    pub(super) fn set_head(&self, (lineage, head): (Lineage, Txid)) {
+    /// Tells the uploader with which log entry the generation began. A new one has to look at the destination.
+    pub(super) fn set_generation(&self, index: u64) {
         let mut state = self.state();
-        if state.last_head == Some((lineage, head)) {
+        if std::mem::replace(&mut state.last_generation, index) != index {
+            state.idle = None;
+            self.wake.notify_one();
+        }
+    }
+
+    /// Tells the uploader about the head, which may be new. Its task may be busy with a long upload.
+    pub(super) fn set_head(&self, (incarnation, head): (Incarnation, Txid)) {
+        let mut state = self.state();
+        if state.last_head == Some((incarnation, head)) {
             return;
         }
-        (state.last_head, state.head, state.idle) = (Some((lineage, head)), head, None);
+        (state.last_head, state.head, state.idle) = (Some((incarnation, head)), head, None);
         if head > state.watermark {
             let now = Instant::now();
             state.pending_since.get_or_insert(now);

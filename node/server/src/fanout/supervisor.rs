@@ -11,7 +11,7 @@ use seawall_host::probe::{mutant, sometimes};
 use seawall_host::task::{OwnedTask, spawn_owned};
 use seawall_host::time::{self, Instant, UnixMillis};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1;
 use seawall_replica::due_queue::DueQueue;
 use seawall_replica::state::DatabaseView;
@@ -57,7 +57,8 @@ impl Fanout {
         images: Arc<dyn ImageSource>,
     ) -> Self {
         let destinations = Destinations::new(destinations, Arc::clone(&log));
-        let handle = FanoutHandle { destinations: destinations.clone(), registry: Arc::default() };
+        let handle =
+            FanoutHandle { options: options.clone(), destinations: destinations.clone(), registry: Arc::default() };
         let successor = Successor::new(&options, destinations.clone(), Arc::clone(&log));
         let mut supervisor = Supervisor {
             destinations,
@@ -259,11 +260,15 @@ impl Supervisor {
         let mut tasks = Vec::new();
         for limits in &self.upload_limits {
             tasks.push(spawn_owned(probe(Arc::clone(limits), self.options.clone())));
-            let sweeper = Sweeper::new(Arc::clone(&self.log), limits.destination.clone(), self.options.sweep_interval);
+            let sweeper = Sweeper {
+                log: Arc::clone(&self.log),
+                named: limits.destination.clone(),
+                options: self.options.clone(),
+            };
             tasks.push(spawn_owned(sweeper.run()));
         }
         let destinations = self.upload_limits.iter().map(|limits| limits.destination.clone()).collect();
-        tasks.push(spawn_owned(Remover::new(Arc::clone(&self.log), destinations).run()));
+        tasks.push(spawn_owned(Remover::new(Arc::clone(&self.log), destinations, self.options.clone()).run()));
         tasks
     }
 
@@ -306,7 +311,7 @@ impl Supervisor {
                 decrees.push(v1::DestinationProgress {
                     database: key.0.to_string(),
                     destination: key.1.clone(),
-                    lineage: progress.lineage.0,
+                    incarnation: progress.incarnation.0,
                     watermark: progress.watermark.0,
                     detached: true,
                     ..v1::DestinationProgress::default()
@@ -342,7 +347,7 @@ impl Supervisor {
     }
 
     fn look_at(&mut self, database: &DatabaseName, view: &DatabaseView) {
-        let head = (Lineage(view.head.lineage), Txid(view.head.txid));
+        let head = (Incarnation(view.head.incarnation), Txid(view.head.txid));
         for limits in self.upload_limits.clone() {
             let key = (database.clone(), limits.destination.name.clone());
             let agreed = view.destinations.get(&key.1);
@@ -364,7 +369,7 @@ impl Supervisor {
             if !has_moved && agreed.is_some_and(|agreed| agreed.watermark > 0 || agreed.snapshot > 0) {
                 limits.destination.destination.mark_used();
             }
-            let is_detached = agreed.is_some_and(|agreed| agreed.detached && agreed.lineage == head.0.0);
+            let is_detached = agreed.is_some_and(|agreed| agreed.detached);
             let kept = self.kept.remove(&key).and_then(|kept| kept.pin);
             if is_detached && kept.is_some() && self.session.is_some() {
                 tracing::error!(
@@ -410,31 +415,27 @@ impl Supervisor {
         if let Some(uploader) = entries.uploaders.get(key).cloned() {
             uploader.set_detached(is_detached);
             uploader.set_head(head);
+            uploader.set_generation(view.generation.index);
             let idle = uploader.state().idle;
-            if idle.is_none() && (head.1 == Txid::NONE || view.forced_in == view.epoch) {
-                // It may be waiting for the key of its names, to record the origin; or for a mandate.
-                uploader.wake.notify_one();
-            }
             let Some(idle) = idle.filter(|idle| !lacks && idle.progress == progress) else { return };
             session.uploaders.remove(key);
             entries.uploaders.remove(key);
             entries.idle.insert(key.clone(), idle);
         }
         let idle = entries.idle.get(key).copied();
-        let recorded_origin = idle.map(|idle| idle.recorded_origin).unwrap_or_default();
+        let hashed_bytes = idle.map_or(0, |idle| idle.hashed_bytes);
         let (now, wall_clock) = (Instant::now(), self.log.cluster_time().unwrap_or_else(UnixMillis::now));
         let windows = &limits.destination.windows;
-        let due = due_while_idle(progress, windows, bytes, (now, wall_clock));
-        let is_new = progress.is_nothing() && recorded_origin.lineage != head.0;
+        let due = due_while_idle(progress, windows, bytes, (now, wall_clock)).filter(|_| !progress.is_inherited());
         let tenure = idle.map(|idle| idle.tenure).unwrap_or_default();
-        let must_look =
-            tenure.is_due(self.options.is_single_machine(), view, agreed_progress(view, &limits.destination));
-        if !lacks && !is_new && !must_look && !entries.asked.contains_key(key) && due.is_none_or(|due| due > now) {
+        let generation = self.options.generation(&*self.log, &view.generation);
+        let must_look = !view.awaits_agent() && tenure.is_due(generation, agreed_progress(view, &limits.destination));
+        if !lacks && !must_look && !entries.asked.contains_key(key) && due.is_none_or(|due| due > now) {
             if idle.is_none() {
                 show_watermark(key, progress.watermark);
             }
             let last_success = idle.and_then(|idle| idle.last_success);
-            entries.idle.insert(key.clone(), IdleUploader { progress, recorded_origin, tenure, last_success });
+            entries.idle.insert(key.clone(), IdleUploader { progress, hashed_bytes, tenure, last_success });
             session.due_queue.set(key, due);
             return;
         }
@@ -459,14 +460,14 @@ impl Supervisor {
             registry: Arc::clone(&self.registry),
             options: self.options.clone(),
         };
-        session.uploaders.insert(key.clone(), spawn_owned(Uploader::new(context, recorded_origin, tenure).run()));
+        session.uploaders.insert(key.clone(), spawn_owned(Uploader::new(context, hashed_bytes, tenure).run()));
         entries.uploaders.insert(key.clone(), uploader);
     }
 }
 
 /// The state of a database at a destination.
 struct DestinationState {
-    head: (Lineage, Txid),
+    head: (Incarnation, Txid),
     progress: UploadProgress,
     is_detached: bool,
     /// Transactions are missing there.

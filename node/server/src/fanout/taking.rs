@@ -1,170 +1,194 @@
-//! Takes a database at a destination: looks, judges, writes a record, and looks again.
+//! Takes a database at a destination: lists, judges, writes a record, and lists and judges again.
 
-use seawall_destination::DestinationError;
-use seawall_history::{Contender, Highest, Mandate, Record, RecordKind, Verdict, who_may_write};
-use seawall_host::probe::sometimes;
-use seawall_proto::object_name::{ObjectName, origin_name};
-use seawall_proto::position::{Lineage, Txid};
-use seawall_proto::v1;
+use seawall_destination::{Destination, DestinationError};
+use seawall_history::{
+    Contender, Generation, Highest, Mandate, Record, RecordKind, Right, Span, Starter, State, Timeline, Writer,
+    who_may_write,
+};
+use seawall_host::probe::{mutant, sometimes};
+use seawall_host::time::UnixMillis;
+use seawall_proto::position::{Incarnation, Txid};
+use seawall_replica::state::DatabaseView;
 
-use super::records::{Author, Records, Says};
-use crate::restore::list_names;
+use super::CommittedLog;
+use crate::backup::{Backup, Records};
 
 /// How many records to try while other clusters are faster.
-const ATTEMPTS: usize = 20;
+pub(super) const ATTEMPTS: usize = 20;
 
 /// How far to go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Aim {
     /// Write a take only if another cluster has to be fenced. So an idle database costs no writes.
     Look,
-    /// Hold a take, or a start that is there already.
+    /// Hold a take.
     Take,
-    /// Hold a start, because the newest state is about to change.
+    /// Hold a start, because something is about to be uploaded.
     Start,
 }
 
-/// A record that a generation holds.
+/// A record that speaks for a generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Held {
     pub(super) number: u64,
+    /// Who wrote it: the generation, or an earlier one of its cluster.
+    pub(super) author: Generation,
     pub(super) is_start: bool,
 }
 
 /// How taking ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// The highest record is the contender's.
+    /// The highest record speaks for the contender.
     Holds(Held),
-    /// The same, but a copy of this machine held the record before, and may be finishing an upload.
-    Moved(Held),
     /// Nobody else has the database, and the aim was only to look.
     Free,
     /// Somebody else has it, according to this record.
-    Refused(Highest),
-    /// The history has gone on without the contender's lineage.
-    Superseded,
+    InUse(Highest),
+    /// The destination has this newest state, and the cluster's own has not gone on from there.
+    Diverged(State),
 }
 
 /// One attempt to take a database.
 pub(super) struct Taking<'a> {
     pub(super) records: Records<'a>,
     pub(super) contender: Contender,
-    /// As [`Record::holder`].
-    pub(super) holder: String,
-    /// The state that the lineage continues, if it was restored after a take.
-    pub(super) restored: Option<v1::State>,
+    /// The host and the path of the database.
+    pub(super) holder: &'a str,
+    /// Has the state that would be uploaded; `None` while the database is being restored.
+    pub(super) log: Option<&'a dyn CommittedLog>,
 }
 
 impl Taking<'_> {
-    /// Goes as far towards `aim` as the records allow.
+    /// Goes as far towards `aim` as the destination allows. Returns what that has in the end, too.
     ///
     /// # Errors
     /// The destination's.
-    pub(super) async fn run(mut self, aim: Aim) -> Result<Standing, DestinationError> {
-        let author = Author { generation: self.contender.generation, holder: self.holder.clone() };
-        let mut has_moved = false;
+    pub(super) async fn run(mut self, aim: Aim) -> Result<(Standing, Backup), DestinationError> {
+        let (Records { destination, database }, generation) = (self.records, self.contender.generation);
         for _ in 0..ATTEMPTS {
-            let highest = self.records.highest().await?;
-            let verdict = who_may_write(highest.as_ref(), &self.contender);
-            let record = highest.as_ref().and_then(|highest| highest.record.as_ref());
-            if let Some(highest) = &highest {
-                if verdict == Verdict::Refused {
-                    return Ok(Standing::Refused(highest.clone()));
-                } else if self.is_superseded(highest).await? {
-                    self.records.give_back(&author).await?;
-                    return Ok(Standing::Superseded);
-                }
+            let backup = Backup::read(destination, database).await?;
+            // After the listing: whatever that shows of this cluster's commits is in the view.
+            let view = self.log.and_then(|log| log.database(database));
+            let own = view.as_ref().map(|view| view.state().ancestry).unwrap_or_default();
+            let (as_recorded, backup) = (backup.timeline.clone(), backup.seen_by(&generation.cluster, &own));
+            let right = who_may_write(backup.highest.as_ref(), &self.contender);
+            // If an unreadable record is in the way, nobody can tell whose the newest state is.
+            let is_told = right != Right::Refused || backup.record().is_some();
+            if let Some(newest) = self.diverged(&backup, view.as_ref())?.filter(|_| is_told) {
+                give_back(self.records, generation, &backup).await?;
+                return Ok((Standing::Diverged(newest), backup));
+            } else if let (Right::Refused, Some(highest)) = (right, &backup.highest) {
+                return Ok((Standing::InUse(highest.clone()), backup));
             }
-            let is_start = record.is_some_and(|record| record.kind == RecordKind::Start);
-            let says = match (verdict, aim) {
-                (Verdict::Holds, Aim::Start) if !is_start => {
-                    Says { kind: RecordKind::Start, started: self.contender.lineage }
+
+            let number = self.records.number_after(backup.last_number() + u64::from(mutant("record-numbers-skip")))?;
+            let settled = backup.own_take(&generation.cluster).and_then(|take| take.settled);
+            let take =
+                Record { settled, holder: self.shown_holder(), ..record(RecordKind::Take, generation, as_recorded) };
+            let next = match (held(&backup).filter(|_| right == Right::Holds), aim, view) {
+                (Some(Held { is_start: false, .. }), Aim::Start, Some(view)) => {
+                    let timeline = self.started(number, &backup, &view);
+                    Record { kind: RecordKind::Start, settled: None, timeline, ..take }
                 }
-                (Verdict::Holds, _) => {
-                    let held = Held { number: highest.map_or(0, |highest| highest.number), is_start };
-                    return Ok(if has_moved { Standing::Moved(held) } else { Standing::Holds(held) });
+                (Some(Held { is_start: false, .. }), ..) if settled.is_none() => {
+                    Record { settled: Some(backup.newest().map_or(Txid::NONE, |newest| newest.txid())), ..take }
                 }
-                (Verdict::Take, Aim::Look) => return Ok(Standing::Free),
-                _ => Says { kind: RecordKind::Take, started: record.and_then(|record| record.started) },
+                (Some(held), ..) => return Ok((Standing::Holds(held), backup)),
+                (None, Aim::Look, _) if right == Right::Take => return Ok((Standing::Free, backup)),
+                (None, ..) => take,
             };
-            if record.is_some_and(|record| record.kind == RecordKind::End) && self.contender.last_held.is_some() {
+            if backup.record().is_some_and(|it| it.kind == RecordKind::End) && self.contender.last_held.is_some() {
                 sometimes("database taken back");
             }
-            has_moved |=
-                record.is_some_and(|it| it.kind != RecordKind::End && it.generation.is_copy_of(&author.generation));
-            let number = self.records.number_after(highest.as_ref()).await?;
-            self.records.create(number, &author, says).await?;
+            self.records.create(number, &next).await?;
             // A restore has not read the newest state yet, so it may as well take over from whoever was faster.
-            if self.contender.lineage.is_some() {
+            if self.log.is_some() {
                 self.contender.mandate = Mandate::None;
             }
         }
         Err(self.records.unavailable("other clusters keep taking over"))
     }
 
-    /// Whether another lineage has started there, and has gone on without what the contender would upload.
-    async fn is_superseded(&self, Highest { number, record }: &Highest) -> Result<bool, DestinationError> {
-        let (Some(lineage), Some(Record { kind, generation, started: Some(started), .. })) =
-            (self.contender.lineage, record)
-        else {
-            return Ok(false);
-        };
-        // Since such a take, nobody else has had a receipt.
-        let is_unbroken = *kind == RecordKind::Take
-            && self.contender.generation.descends_from(generation)
-            && self.contender.last_held.map_or(self.restored.is_some(), |held| held == *number);
-        if *started == lineage || is_unbroken {
-            return Ok(false);
+    /// The newest state of `backup`, unless the cluster, which has this `view`, has gone on from there.
+    fn diverged(&self, backup: &Backup, view: Option<&DatabaseView>) -> Result<Option<State>, DestinationError> {
+        let (Some(log), database) = (self.log, self.records.database) else { return Ok(None) };
+        let view = view.filter(|view| !view.awaits_agent() && view.generation.id == self.contender.generation.id.0);
+        let view = view.ok_or_else(|| self.records.unavailable("it was claimed again meanwhile"))?;
+        let Some(newest) = backup.newest() else { return Ok(None) };
+        if log.being_deleted(database).is_some_and(|removed| removed.ancestry().covers(&newest.ancestry)) {
+            return Err(self.records.unavailable("the backups of a removed database of that name are being deleted"));
         }
-        let names = list_names(self.records.destination, self.records.database).await?;
-        let names: Vec<&str> = names.iter().map(|(name, _)| name.as_str()).collect();
-        Ok(is_left_behind(&names, lineage, self.restored, *started))
+        Ok(Some(newest)
+            .filter(|newest| !has_gone_on_from(log, self.records, view, newest) && !mutant("diverged-state-continued")))
+    }
+
+    /// The timeline with the start `number`.
+    fn started(&self, number: u64, backup: &Backup, view: &DatabaseView) -> Timeline {
+        let generation = self.contender.generation;
+        let span = Span { start: number, generation: generation.id, last: None, holder: self.shown_holder() };
+        let starter = Starter {
+            ancestry: view.generation.ancestry[..].into(),
+            writer: Writer::of(&view.agent_label),
+            cluster: generation.cluster,
+            cluster_name: view.generation.cluster_name.clone(),
+            recipients: recipients_of(self.records.destination),
+        };
+        backup.timeline.clone().started(span, starter, &backup.names())
+    }
+
+    /// Records are never encrypted.
+    fn shown_holder(&self) -> String {
+        if self.records.destination.encryption().is_some() { String::new() } else { self.holder.to_owned() }
     }
 }
 
-/// Whether the objects with these `names` have gone on without `lineage`, given that another one has `started` last.
-/// `restored` is as in [`Taking`]. A lineage that began with a file of its own is judged when it is claimed.
-fn is_left_behind(names: &[&str], lineage: Lineage, restored: Option<v1::State>, started: Lineage) -> bool {
-    let last_of = |lineage: Lineage| {
-        let objects = names.iter().filter_map(|name| name.parse::<ObjectName>().ok());
-        objects.filter(|object| object.lineage == lineage).map(|object| object.last).max()
+/// Whether `newest` is in the cluster's log or ancestry. The log knows better: nodes may have been reset, and have
+/// given the txids of their generation to other states.
+fn has_gone_on_from(log: &dyn CommittedLog, records: Records<'_>, view: &DatabaseView, newest: &State) -> bool {
+    let logged = log.segment_with(records.database, Incarnation(view.head.incarnation), newest.txid());
+    match logged {
+        Some(record) if (record.last, Some(record.checksum_after)) == (newest.txid(), newest.checksum) => true,
+        Some(_) if newest.generation().0 == view.generation.id && newest.checksum.is_some() => false,
+        _ => view.state().ancestry.covers(&newest.ancestry),
+    }
+}
+
+/// A hash of the public keys that new objects at `destination` are encrypted for; 0 for plain text.
+pub fn recipients_of(destination: &dyn Destination) -> u64 {
+    let keys = destination.encryption().map(|encrypted| encrypted.recipients()).unwrap_or_default();
+    keys.iter().fold(0, |all, key| all ^ xxhash_rust::xxh3::xxh3_64(key.as_bytes()))
+}
+
+/// A record without a holder.
+pub(super) fn record(kind: RecordKind, generation: Generation, timeline: Timeline) -> Record {
+    Record { kind, generation, settled: None, timeline, holder: String::new(), time_ms: UnixMillis::now().0 }
+}
+
+fn held(backup: &Backup) -> Option<Held> {
+    let (number, record) = (backup.highest.as_ref()?.number, backup.record()?);
+    Some(Held { number, author: record.generation, is_start: record.kind == RecordKind::Start })
+}
+
+/// Ends the take of the cluster of `generation`, if that is the highest record of `backup`. The generation that it
+/// fenced may then go on.
+///
+/// # Errors
+/// The destination's.
+pub(super) async fn give_back(
+    records: Records<'_>,
+    generation: Generation,
+    backup: &Backup,
+) -> Result<(), DestinationError> {
+    let Some((take, highest)) = backup.own_take(&generation.cluster).zip(backup.highest.as_ref()) else {
+        return Ok(());
     };
-    let Some(parent) = restored else { return names.contains(&origin_name(lineage).as_str()) };
-    let is_beyond_parent = |last: Txid| started.0 != parent.lineage || last.0 > parent.txid;
-    last_of(lineage) > Some(Txid(1)) || last_of(Lineage(parent.lineage)).is_some_and(is_beyond_parent)
+    sometimes("database given back");
+    records
+        .create(records.number_after(highest.number)?, &record(RecordKind::End, generation, take.timeline.clone()))
+        .await
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const PARENT: Lineage = Lineage(1);
-    const OWN: Lineage = Lineage(2);
-    const OTHER: Lineage = Lineage(3);
-    const RESTORED: Option<v1::State> = Some(v1::State { lineage: 1, txid: 5, checksum: 0, fenced: true });
-
-    fn object(lineage: Lineage, txid: u64) -> String {
-        format!("@{lineage}/0/{txid:016x}-{txid:016x}-0000000000000001.seg")
-    }
-
-    #[test]
-    fn a_restored_lineage_goes_on_only_while_its_parent_has_not() {
-        let [restored, later, copy] = [object(PARENT, 5), object(PARENT, 6), object(OWN, 1)];
-        assert!(!is_left_behind(&[&restored, &copy], OWN, RESTORED, PARENT));
-        assert!(is_left_behind(&[&restored, &later, &copy], OWN, RESTORED, PARENT));
-        assert!(is_left_behind(&[&restored, &copy], OWN, RESTORED, OTHER));
-    }
-
-    #[test]
-    fn a_destination_that_missed_the_parent_is_continued_unless_another_lineage_came_later() {
-        assert!(!is_left_behind(&[&object(OTHER, 9)], OWN, RESTORED, OTHER));
-        assert!(is_left_behind(&[&object(OTHER, 9), &object(OWN, 2)], OWN, RESTORED, OTHER));
-    }
-
-    #[test]
-    fn a_lineage_with_its_own_file_begins_only_once() {
-        assert!(!is_left_behind(&[&object(OTHER, 9)], OWN, None, OTHER));
-        assert!(is_left_behind(&[&object(OTHER, 9), &origin_name(OWN)], OWN, None, OTHER));
-    }
-}
+#[path = "taking_tests.rs"]
+mod tests;

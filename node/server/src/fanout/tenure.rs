@@ -3,14 +3,10 @@
 //! An upload counts only if the generation still holds the highest record afterwards. So either this uploader sees the
 //! record of the next one, or the next one's listing sees the upload. No clock has a say in that.
 
-use std::time::Duration;
-
 use seawall_destination::{Deletion, DestinationError, missing_above};
 use seawall_history::{Contender, Generation, Mandate};
 use seawall_host::probe::sometimes;
-use seawall_host::time::{self, Instant};
-use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Epoch, Lineage};
+use seawall_host::time::Instant;
 use seawall_proto::v1;
 use seawall_replica::state::DatabaseView;
 
@@ -18,25 +14,19 @@ use super::destinations::agreed_progress;
 use super::refusal;
 use super::taking::{Aim, Held, Standing, Taking};
 use super::uploader_context::UploaderContext;
-
-/// After a pause of this length, a single machine also checks its record before an upload: the upload would mix with
-/// the history of a copy that was started meanwhile.
-const RECENT: Duration = Duration::from_secs(2);
-/// How long a machine that has moved waits before its first upload. If there is a copy at the old place, this is enough
-/// for the upload that it may just have begun, after which it notices the new record.
-const MOVING_TIME: Duration = Duration::from_secs(4);
+use crate::backup::Backup;
 
 /// What this leader knows of its cluster's records at a destination.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Tenure {
     /// The generation that has last looked there, and so has used its mandate.
     looked: Option<Generation>,
-    /// The last record that it has held, and when that was seen.
-    last: Option<(Held, Instant)>,
-    /// Whether it holds that record, as far as is known.
-    is_holding: bool,
-    /// Whether this leader has held a start there.
-    has_started: bool,
+    /// The last record that it has held.
+    held: Option<Held>,
+    /// Whether the destination was found to be the cluster's to write, and nothing has spoken against that since.
+    is_valid: bool,
+    /// The number of that generation's last start.
+    start: Option<u64>,
 }
 
 /// Another generation has the database.
@@ -44,76 +34,53 @@ pub(super) struct Tenure {
 pub(crate) struct Fenced {
     /// Who, and what to do.
     pub(crate) message: String,
+    /// The number of the highest record, and whether the states have diverged. The message also changes with each commit.
+    pub(super) cause: (u64, bool),
     /// Whether level 0 is still uploaded, so that people can rescue these commits.
     pub(super) keeps_uploading: bool,
     /// When the look began that found this.
     pub(crate) seen: Instant,
 }
 
+/// What the cluster remembers of the look of `generation` at a destination.
+fn agreed_look(generation: Generation, agreed: Option<&v1::DestinationProgress>) -> Option<&v1::Look> {
+    agreed?.look.as_ref().filter(|look| look.generation == generation.id.0 && look.cluster == generation.cluster[..])
+}
+
 impl Tenure {
-    /// Whether the generation has to look at the records although it has nothing to upload: a single machine has
-    /// started, or an operator gave `--take-over`.
-    pub(super) fn is_due(
-        &self,
-        is_single_machine: bool,
-        view: &DatabaseView,
-        agreed: Option<&v1::DestinationProgress>,
-    ) -> bool {
-        self.is_forced(view, agreed) || is_single_machine && self.looked.is_none() && agreed.is_some()
+    /// Whether `generation` has to look at the destination even if it has nothing to upload, because it is new.
+    pub(super) fn is_due(&self, generation: Generation, agreed: Option<&v1::DestinationProgress>) -> bool {
+        self.looked != Some(generation) && agreed_look(generation, agreed).is_none()
     }
 
-    fn is_forced(&self, view: &DatabaseView, agreed: Option<&v1::DestinationProgress>) -> bool {
-        let held = agreed.and_then(|agreed| agreed.held);
-        let used = self.looked.map(|looked| looked.forced_in.0).max(held.map(|held| held.forced_in));
-        view.forced_in.0 > used.unwrap_or(0)
+    /// The number for the names of its objects.
+    pub(super) const fn start(&self) -> Option<u64> {
+        self.start
     }
 
-    fn mandate(
-        &self,
-        is_single_machine: bool,
-        view: &DatabaseView,
-        agreed: Option<&v1::DestinationProgress>,
-    ) -> Mandate {
-        if agreed.is_none() && restored(view).is_some() {
-            // The restore has used it.
-            Mandate::None
-        } else if self.is_forced(view, agreed) {
-            Mandate::Forced
-        } else if self.looked.is_none() && (is_single_machine || agreed.is_none()) {
-            Mandate::Ordinary
-        } else {
-            Mandate::None
+    /// What the cluster should remember, if uploads count at the moment.
+    pub(super) fn look(&self) -> Option<v1::Look> {
+        self.looked.filter(|_| self.is_valid).map(|generation| v1::Look {
+            generation: generation.id.0,
+            cluster: generation.cluster.to_vec().into(),
+            record: self.held.map_or(0, |held| held.number),
+            start: self.start.unwrap_or(0),
+        })
+    }
+
+    /// Gives up an ordinary mandate, because the destination does not answer. By the time that it does, another machine
+    /// may have taken over with good reason.
+    pub(super) fn forgo_mandate(&mut self, generation: Generation, view: &DatabaseView) {
+        if self.looked != Some(generation) && Mandate::from(view.generation.mandate()) != Mandate::Forced {
+            *self = Self { looked: Some(generation), held: self.held, ..Self::default() };
         }
     }
 
-    /// The number of the record that it holds.
-    pub(super) fn number(&self) -> Option<u64> {
-        self.last.filter(|_| self.is_holding).map(|(held, _)| held.number)
-    }
-
-    /// The same, for the cluster to remember.
-    pub(super) fn held(&self) -> Option<v1::HeldRecord> {
-        Some(v1::HeldRecord { number: self.number()?, forced_in: self.looked?.forced_in.0 })
-    }
-
-    /// Gives up the ordinary mandate, because the destination does not answer. By the time that it does, another
-    /// machine may have taken over with good reason.
-    pub(super) fn forgo_mandate(&mut self, context: &UploaderContext, agreed: Option<&v1::DestinationProgress>) {
-        let forced_in = agreed.and_then(|agreed| agreed.held).map_or(0, |held| held.forced_in);
-        let generation = context.options.generation(&context.log.cluster_uuid(), Epoch(forced_in));
-        self.looked.get_or_insert(generation);
-    }
-
-    /// Whether it holds what `aim` needs, as far as can be said without a request.
-    pub(super) fn suffices(&self, context: &UploaderContext, view: &DatabaseView, aim: Aim) -> bool {
-        let generation = context.options.generation(&context.log.cluster_uuid(), view.forced_in);
-        let is_enough = |(held, _): (Held, Instant)| held.is_start || aim != Aim::Start;
-        self.is_holding && self.looked == Some(generation) && self.last.is_some_and(is_enough)
-    }
-
-    /// Whether the record has to be checked before the next upload too.
-    pub(super) fn is_old(&self, context: &UploaderContext) -> bool {
-        context.options.is_single_machine() && self.last.is_some_and(|(_, seen)| seen.elapsed() >= RECENT)
+    /// Whether `generation` has what `aim` needs, as far as can be said without a request.
+    pub(super) fn suffices(&self, generation: Generation, aim: Aim) -> bool {
+        // A start that it holds is its own, even if the generation was begun again since.
+        let has_started = self.held.is_some_and(|held| held.is_start);
+        self.is_valid && self.looked == Some(generation) && (has_started || aim == Aim::Look)
     }
 
     /// Checks that it still holds its record. If so, everything that it has uploaded so far counts.
@@ -121,14 +88,13 @@ impl Tenure {
     /// # Errors
     /// The destination's.
     pub(super) async fn confirm(&mut self, context: &UploaderContext) -> Result<bool, DestinationError> {
-        if let (true, Some((held, _)), Some(generation)) = (self.is_holding, self.last, self.looked) {
-            self.is_holding = context.records().is_held(held.number, generation).await?;
-            self.last = Some((held, Instant::now()));
-        }
-        Ok(self.is_holding)
+        let Some(held) = self.held.filter(|_| self.is_valid) else { return Ok(false) };
+        self.is_valid = context.records().is_held(held.number, held.author).await?;
+        Ok(self.is_valid)
     }
 
-    /// Looks at the records, and takes the database as far as `aim` says. Returns who has it instead, if anybody.
+    /// Looks at the destination, and takes the database as far as `aim` says. Returns what the destination has, or else
+    /// who has the database instead.
     ///
     /// # Errors
     /// The destination's.
@@ -137,86 +103,74 @@ impl Tenure {
         context: &UploaderContext,
         view: &DatabaseView,
         aim: Aim,
-    ) -> Result<Option<Fenced>, DestinationError> {
-        check_mount(context).await?;
-        let (records, lineage, seen) = (context.records(), Lineage(view.head.lineage), Instant::now());
+    ) -> Result<Result<Backup, Fenced>, DestinationError> {
+        check_mount(context, view).await?;
+        let (records, generation, seen) = (context.records(), context.generation(view), Instant::now());
         let agreed = agreed_progress(view, &context.limits.destination);
-        let generation = context.options.generation(&context.log.cluster_uuid(), view.forced_in);
-        let last_held = self.last.map(|(held, _)| held.number);
+        let has_mandate = self.is_due(generation, agreed) && view.generation.cluster == generation.cluster[..];
+        let remembered = agreed.and_then(|agreed| agreed.look.as_ref()).map(|look| look.record);
         let contender = Contender {
             generation,
-            lineage: Some(lineage),
-            mandate: self.mandate(context.options.is_single_machine(), view, agreed),
-            last_held: last_held.or(agreed.and_then(|agreed| agreed.held).map(|held| held.number)),
-            has_held: last_held.is_some(),
+            ancestry: view.state().ancestry,
+            mandate: if has_mandate { view.generation.mandate().into() } else { Mandate::None },
+            last_held: self.held.map(|held| held.number).or(remembered.filter(|number| *number > 0)),
         };
-        self.is_holding = false;
-        let taking = Taking { records, contender, holder: view.agent_label.clone(), restored: restored(view) };
-        let standing = taking.run(aim).await?;
+        let has_held = contender.last_held.is_some();
+        self.is_valid = false;
+        let taking = Taking { records, contender, holder: &view.agent_label, log: Some(&*context.log) };
+        let (standing, backup) = taking.run(aim).await?;
+        let started = self.start.filter(|_| self.looked == Some(generation));
+        self.start = started.or(agreed_look(generation, agreed).map(|look| look.start).filter(|start| *start > 0));
         self.looked = Some(generation);
-        let (message, is_same_history) = match standing {
-            Standing::Free => return Ok(None),
-            Standing::Holds(held) | Standing::Moved(held) => {
-                if matches!(standing, Standing::Moved(_)) {
-                    time::sleep(MOVING_TIME).await;
-                }
-                self.hold(context, held, contender.last_held).await;
-                return Ok(None);
+        let cause = (backup.last_number(), matches!(standing, Standing::Diverged(_)));
+        let message = match standing {
+            Standing::Free => {
+                (self.held, self.is_valid) = (None, true);
+                return Ok(Ok(backup));
             }
-            Standing::Superseded => (refusal::superseded(records, lineage), false),
-            Standing::Refused(highest) if contender.last_held.is_none() && restored(view).is_none() => {
-                (refusal::in_use(records, &highest), false)
+            Standing::Holds(held) => {
+                self.hold(context, held).await;
+                return Ok(Ok(backup));
             }
-            Standing::Refused(highest) => {
-                let is_related = highest.record.as_ref().is_some_and(|it| it.generation.descends_from(&generation));
-                (refusal::taken_over(records, &highest, &generation, lineage), is_related)
+            _ if let Some(record) = backup.record().filter(|it| it.generation.is_recovered_from(&generation)) => {
+                refusal::given_up(records, record)
             }
+            Standing::InUse(highest) if has_held => refusal::taken_over(records, &highest),
+            Standing::InUse(highest) => refusal::in_use(records, &highest),
+            Standing::Diverged(newest) => refusal::diverged(records, &backup, &newest, generation, view),
         };
         sometimes("database taken over by another cluster");
-        // The first transaction of a restored lineage is uploaded without a start.
-        let first = u64::from(restored(view).is_some());
-        let has_started = self.has_started || agreed.is_some_and(|agreed| agreed.watermark > first);
-        Ok(Some(Fenced { message, keeps_uploading: has_started && !is_same_history, seen }))
+        // Under its own last start, uploads would mix with what the destination has of that start.
+        let has_own_start = backup.record().is_some_and(|record| record.generation.id == generation.id);
+        Ok(Err(Fenced { message, cause, keeps_uploading: self.start.is_some() && !has_own_start, seen }))
     }
 
     /// Notes that it holds a record. Once a new start is there, nobody needs the records before its take.
-    async fn hold(&mut self, context: &UploaderContext, held: Held, before: Option<u64>) {
-        (self.last, self.is_holding) = (Some((held, Instant::now())), true);
-        self.has_started |= held.is_start;
-        let take = held.number.saturating_sub(1);
+    async fn hold(&mut self, context: &UploaderContext, held: Held) {
+        let is_new_start = held.is_start && self.start != Some(held.number);
+        (self.held, self.is_valid) = (Some(held), true);
+        self.start = held.is_start.then_some(held.number).or(self.start);
         let may_delete = context.limits.destination.retention.deletion != Deletion::Never;
-        if held.is_start
-            && take > 1
-            && before != Some(held.number)
+        if is_new_start
+            && held.number > 2
             && may_delete
-            && let Err(error) = context.records().delete_below(take).await
+            && let Err(error) = context.records().delete_below(held.number - 1).await
         {
             tracing::debug!(%error, "cannot delete old records before the next start");
         }
     }
 }
 
-/// The state that the database was restored to after a take, if its lineage began so.
-fn restored(view: &DatabaseView) -> Option<v1::State> {
-    view.origin.parent.filter(|parent| parent.fenced)
-}
-
-/// Whether the cluster has nothing but the state that it restored. It then needs no start, and may give the database
-/// back.
-pub(super) fn is_unchanged(view: &DatabaseView) -> bool {
-    let has_it =
-        |parent: v1::State| view.head.txid == 0 || (view.head.txid, view.head.checksum) == (1, parent.checksum);
-    restored(view).is_some_and(has_it)
-}
-
 /// An earlier cluster may have used a directory that is not mounted now. A record would create it.
-async fn check_mount(context: &UploaderContext) -> Result<(), DestinationError> {
-    let (log, url) = (&context.log, context.limits.destination.destination.url());
-    let is_continued = |name: &DatabaseName| log.database(name).is_some_and(|view| view.origin.parent.is_some());
-    match missing_above(url).await {
-        Some(cause) if log.databases().iter().any(is_continued) => {
-            let action = format!("upload {}", context.target.database);
-            Err(DestinationError::Unavailable { destination: url.to_owned(), action, cause })
+async fn check_mount(context: &UploaderContext, view: &DatabaseView) -> Result<(), DestinationError> {
+    let log = &context.log;
+    let is_inherited = |view: &DatabaseView| view.generation.is_inherited;
+    match missing_above(context.limits.destination.destination.url()).await {
+        Some(cause)
+            if is_inherited(view)
+                || log.databases().iter().filter_map(|name| log.database(name)).any(|it| is_inherited(&it)) =>
+        {
+            Err(context.records().unavailable(&cause))
         }
         _ => Ok(()),
     }

@@ -15,7 +15,6 @@ use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::ObjectName;
 use seawall_proto::segment::{SegmentDecoder, SegmentSummary, concat};
-use seawall_replica::consensus::ProposeError;
 use seawall_replica::state::SegmentRecord;
 
 use super::CommittedLog;
@@ -52,40 +51,20 @@ pub(super) enum UploadError {
         "{name} already exists at {destination}, but is damaged: {cause}. Delete it, and it will be uploaded again"
     )]
     Damaged { destination: String, name: String, cause: String },
-    /// The cluster has lost committed transactions.
-    #[error(
-        "{destination} has {newest} of {database}, which this cluster does not know: its nodes were reset to an \
-        earlier state. The cluster continues after it. Restore it by its txid if you need it"
-    )]
-    RolledBack { destination: String, database: DatabaseName, newest: String },
-    /// The same, but the cluster cannot continue after them.
-    #[error(
-        "{destination} has {newest} of {database}, which this cluster does not know, and the cluster cannot continue \
-        after it: {cause}"
-    )]
-    Taken { destination: String, database: DatabaseName, newest: String, cause: ProposeError },
     /// The machine is stopping.
     #[error(transparent)]
     Stopped(#[from] task::JoinError),
 }
 
-/// An uploaded object.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Uploaded {
-    pub(super) bytes: u64,
-    /// If it builds on the whole copy of an earlier cluster: when that was stored.
-    pub(super) copied: Option<seawall_host::time::UnixMillis>,
-}
-
-/// Uploads a window as one object of level 0.
+/// Uploads a window as one object, with `start` in its name. Returns its length in bytes.
 pub(super) async fn upload_window(
     log: &Arc<dyn CommittedLog>,
     destination: &dyn Destination,
     database: &DatabaseName,
-    window: &Window,
+    (window, start): (&Window, u64),
     window_bytes: u64,
-) -> Result<Uploaded, UploadError> {
-    let Some((name, before)) = window.object() else { return Ok(Uploaded::default()) };
+) -> Result<u64, UploadError> {
+    let Some((name, before)) = window.object(start) else { return Ok(0) };
     let path = format!("{database}/{name}");
     let creation = match window.segments() {
         [large] if large.bytes > window_bytes => {
@@ -115,7 +94,7 @@ pub(super) async fn upload_window(
         sometimes("object already at its destination");
         prove(destination, &path, name, Some(before)).await?;
     }
-    Ok(Uploaded { bytes: window.bytes(), copied: None })
+    Ok(window.bytes())
 }
 
 /// Reads adjacent segments and joins them, proving that they are what the position log says.

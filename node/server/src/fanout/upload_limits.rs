@@ -1,7 +1,6 @@
 //! The limits on uploads to one destination.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use seawall_destination::{DestinationError, NamedDestination};
@@ -10,12 +9,7 @@ use seawall_host::time::{self, Instant};
 use tokio::sync::Semaphore;
 
 use super::FanoutOptions;
-use super::recovery_mark::check_recovery_mark;
 use crate::failures::Failures;
-
-/// How often to look for a recovery mark at most: in a directory, and where requests cost money.
-const FREE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-const PAID_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What all uploaders to one destination share. Each destination has its own, so that a slow one takes nothing from the
 /// others.
@@ -28,8 +22,6 @@ pub(super) struct UploadLimits {
     /// Snapshots and merged objects being uploaded.
     pub(super) merges: Semaphore,
     failures: Mutex<Failures>,
-    /// When the destination last had no recovery mark for these nodes.
-    recovery_checked: Mutex<Option<Instant>>,
 }
 
 impl UploadLimits {
@@ -41,7 +33,6 @@ impl UploadLimits {
             uploads: Arc::new(Semaphore::new(options.uploads_at_once.max(1))),
             merges: Semaphore::new(options.merges_at_once.max(1)),
             failures: Mutex::default(),
-            recovery_checked: Mutex::default(),
         }
     }
 
@@ -57,26 +48,6 @@ impl UploadLimits {
         } else {
             tracing::warn!("uploads to `{name}` fail, and will be retried: {error}");
         }
-    }
-
-    /// Checks that the cluster with this uuid was not recovered without these nodes, unless that was done lately. They
-    /// may have led all along, behind a partition.
-    ///
-    /// # Errors
-    /// As [`check_recovery_mark`].
-    pub(super) async fn check_recovery(&self, cluster: &[u8]) -> Result<(), DestinationError> {
-        let destination = &*self.destination.destination;
-        let interval = if destination.is_listing_free() { FREE_CHECK_INTERVAL } else { PAID_CHECK_INTERVAL };
-        let is_due = || self.recovery_checked.lock().is_none_or(|at| at.elapsed() >= interval);
-        // Another uploader may check while this one waits for its turn.
-        if is_due()
-            && let Ok(_turn) = self.uploads.acquire().await
-            && is_due()
-        {
-            check_recovery_mark(destination, cluster).await?;
-            *self.recovery_checked.lock() = Some(Instant::now());
-        }
-        Ok(())
     }
 
     /// The destination works.

@@ -8,50 +8,57 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::select;
+use seawall_history::Generation;
 use seawall_host::probe::{mutant, sometimes};
 use seawall_host::time::{self, Instant, UnixMillis};
-use seawall_proto::handover::Handover;
 use seawall_proto::object_name::Level;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
+use seawall_replica::state::DatabaseView;
 
 use self::merge_run::MergeRun;
 use super::attempts::Attempts;
 use super::chore::Chore;
 use super::destinations::agreed_progress;
 use super::difference::upload_difference;
+use super::inheritance::Chain;
+use super::page_hashes;
 use super::plan::{Situation, Step, Taken, UploadProgress, Window, WindowLimits, decide};
-use super::registry::{IdleUploader, RecordedOrigin};
+use super::registry::IdleUploader;
 use super::retention::first_expiry;
+use super::sweep::Sweeper;
 use super::taking::Aim;
-use super::tenure::{Tenure, is_unchanged};
-use super::upload::{self, UploadError, Uploaded};
+use super::tenure::Tenure;
+use super::upload::{self, UploadError};
 use super::upload_limits::UploadLimits;
 use super::uploader_context::UploaderContext;
-use super::{earlier, page_hashes};
 
 /// Records to read from the position log at a time.
 const RECORDS_AT_A_TIME: usize = 256;
-/// How often to look whether an agent has come back after a recovery. A commit or a `sync` is noticed at once.
+/// How often to look whether an agent has sent its first transaction. A commit or a `sync` is noticed at once.
 const AGENT_POLL: Duration = Duration::from_secs(2);
+
+/// How often to look whether the cluster has recorded an upload.
+const PROGRESS_POLL: Duration = Duration::from_millis(10);
 
 /// The uploader's task.
 pub(super) struct Uploader {
     context: UploaderContext,
     progress: UploadProgress,
-    recorded_origin: RecordedOrigin,
+    /// The size of the database, in bytes, when its page hashes were last uploaded; 0 if they never were.
+    hashed_bytes: u64,
     tenure: Tenure,
-    /// When to look at the records again: while another generation has the database, or after a failure.
+    /// The generation that `progress` is for.
+    generation: Option<Generation>,
+    /// When to look at the destination again: while another generation has the database, or after a failure.
     looks: Attempts,
-    /// What the records have to allow before the next upload.
-    aim: Aim,
-    /// Whether they have to be looked at even without an upload.
+    /// Whether it has to be looked at even without an upload, or before the first.
     must_look: bool,
-    /// The destination lacks what uploads continue, so they do not count until a snapshot is there.
-    lacks_base: bool,
-    /// Set while the destination does not know that the cluster follows another copy, with the label of its agent.
-    handover: Option<(Handover, String)>,
-    /// See [`Uploader::hold_for_agent`].
-    is_held: bool,
+    /// Uploads do not count until a snapshot is there.
+    awaits_snapshot: bool,
+    /// The history was inherited, and nobody has looked yet at what has expired of it.
+    must_sweep: bool,
+    /// The cluster's head is not the newest state yet. Uploading it would make it the newest in the backups too.
+    awaits_agent: bool,
     window: Window,
     /// Set if the log no longer has what follows the watermark: the head when that was noticed.
     gap: Option<Txid>,
@@ -63,27 +70,27 @@ pub(super) struct Uploader {
     merge: Option<MergeRun>,
     hashes: Option<Chore>,
     expiry: Option<Chore>,
-    /// The lineage whose first copy has to be uploaded whole: nothing at the destination helps to upload less.
-    whole_copy: Lineage,
+    /// Nothing at the destination helps to upload less than the whole first copy.
+    is_copy_whole: bool,
     database_bytes: u64,
 }
 
 impl Uploader {
-    /// `recorded_origin` and `tenure` are what this leader has already recorded at the destination.
-    pub(super) fn new(context: UploaderContext, recorded_origin: RecordedOrigin, tenure: Tenure) -> Self {
+    /// `hashed_bytes` and `tenure` are what an earlier uploader of this leader has found out.
+    pub(super) fn new(context: UploaderContext, hashed_bytes: u64, tenure: Tenure) -> Self {
         let [looks, uploads, snapshot_attempts, merge_attempts] =
             std::array::from_fn(|_| Attempts::new(&context.options));
         Self {
             context,
-            progress: UploadProgress::replicated(Lineage(0), None),
-            recorded_origin,
+            progress: UploadProgress::replicated(Incarnation(0), None),
+            hashed_bytes,
             tenure,
+            generation: None,
             looks,
-            aim: Aim::Start,
             must_look: false,
-            lacks_base: false,
-            handover: None,
-            is_held: false,
+            awaits_snapshot: false,
+            must_sweep: false,
+            awaits_agent: false,
             window: Window::new(Txid::NONE),
             gap: None,
             has_base: false,
@@ -93,7 +100,7 @@ impl Uploader {
             merge: None,
             hashes: None,
             expiry: None,
-            whole_copy: Lineage(0),
+            is_copy_whole: false,
             database_bytes: 0,
         }
     }
@@ -103,7 +110,7 @@ impl Uploader {
         loop {
             self.finish_merge().await;
             self.look();
-            if self.is_held {
+            if self.awaits_agent {
                 self.wait(Some(Instant::now() + AGENT_POLL)).await;
                 continue;
             }
@@ -113,31 +120,25 @@ impl Uploader {
                 (state.close_to, state.snapshot_wanted, std::mem::take(&mut state.asked), state.fenced.clone())
             };
             if asked {
+                // Not at once: whoever waits asks again after each look, and nothing would be uploaded in between.
+                self.looks.retry_soon(&self.context.options);
                 self.uploads.retry_soon(&self.context.options);
                 self.snapshot_attempts.retry_soon(&self.context.options);
                 self.merge_attempts.retry_soon(&self.context.options);
             }
-            // Record a new lineage's origin as soon as possible: it does not continue what others upload from now on.
-            if fenced.is_none() && self.is_unknown() && self.has_begun() && !self.uploads.is_failing() {
-                if self.may_upload(self.aim).await {
-                    self.record_origin().await;
-                }
-                continue;
-            }
-            let wants_look = fenced.is_some() || self.must_look && !self.is_unknown();
-            let look_at = wants_look.then(|| self.looks.retry_at.filter(|_| !asked).unwrap_or_else(Instant::now));
+            let wants_look = fenced.is_some() || self.must_look;
+            let look_at = wants_look.then(|| self.looks.retry_at.unwrap_or_else(Instant::now));
             if look_at.is_some_and(|at| at <= Instant::now()) {
-                self.look_at_records(fenced.is_some()).await;
+                self.look_at_destination().await;
                 continue;
             }
-            if fenced.as_ref().is_some_and(|fenced| !fenced.keeps_uploading) {
+            if fenced.as_ref().map_or(self.must_look, |fenced| !fenced.keeps_uploading) {
                 self.merge = None;
                 self.wait(look_at).await;
                 continue;
             }
-            // A generation that is fenced only uploads level 0. One that has changed nothing must not start for a
-            // snapshot that is merely due: it could no longer give the database back.
-            let is_resting = self.aim == Aim::Take && self.gap.is_none() && snapshot_wanted.is_none();
+            // A generation that is fenced only uploads level 0.
+            let is_resting = self.progress.is_inherited() && self.gap.is_none() && snapshot_wanted.is_none();
             let step = decide(&Situation {
                 now: Instant::now(),
                 wall_clock: self.now(),
@@ -153,22 +154,14 @@ impl Uploader {
                 merge_retry_at: self.merge_attempts.retry_at,
                 database_bytes: self.database_bytes,
             });
-            // An object from the image may have commits that this uploader has not seen yet.
-            let aim = if step == Step::UploadWindow { self.aim } else { Aim::Start };
-            if !matches!(step, Step::Wait(_)) && !self.may_upload(aim).await {
-                continue;
-            }
-            match step {
-                Step::UploadWindow | Step::Begin(..) if self.recorded_origin.lineage != self.progress.lineage => {
-                    self.record_origin().await
-                }
-                Step::UploadWindow | Step::Begin(..) if self.handover.is_some() => self.record_handover().await,
-                Step::Begin(Level::Two, _) if self.gap.is_some() && !self.has_base => self.check_base().await,
-                Step::UploadWindow => self.upload_window(close_to).await,
-                Step::Begin(level, at_least) => self.begin_merge(level, at_least),
-                Step::Wait(until) => {
-                    self.report_idle();
-                    self.wait(until.into_iter().chain(look_at).min()).await;
+            if let Step::Wait(until) = step {
+                self.report_idle();
+                self.wait(until.into_iter().chain(look_at).min()).await;
+            } else if let Some(start) = self.may_upload().await {
+                match step {
+                    Step::Begin(Level::Two, _) if self.gap.is_some() && !self.has_base => self.check_base().await,
+                    Step::Begin(level, at_least) => self.begin_merge(level, at_least, start),
+                    _ => self.upload_window(close_to, start).await,
                 }
             }
         }
@@ -182,11 +175,11 @@ impl Uploader {
         let is_busy = has_chore || self.merge.is_some() || self.gap.is_some() || !self.window.segments().is_empty();
         let mut state = self.context.target.state();
         let is_asked = state.asked || state.snapshot_wanted.is_some() || state.close_to > self.progress.watermark;
-        if is_failing || is_busy || is_asked || self.is_unknown() || self.must_look || state.fenced.is_some() {
+        if is_failing || is_busy || is_asked || self.must_look || state.fenced.is_some() {
             return;
         }
-        let (progress, recorded_origin, last_success) = (self.progress, self.recorded_origin, state.last_success);
-        state.idle = Some(IdleUploader { progress, recorded_origin, tenure: self.tenure, last_success });
+        let Self { progress, hashed_bytes, tenure, .. } = *self;
+        state.idle = Some(IdleUploader { progress, hashed_bytes, tenure, last_success: state.last_success });
         drop(state);
         self.context.registry.set_idle(&self.context.target);
     }
@@ -204,8 +197,15 @@ impl Uploader {
         let target = Arc::clone(&self.context.target);
         let Some(view) = self.context.log.database(&target.database) else { return };
         let head = Txid(view.head.txid);
-        let agreed = UploadProgress::replicated(Lineage(view.head.lineage), view.destinations.get(&target.destination));
-        if agreed.lineage != self.progress.lineage || agreed.watermark > self.progress.watermark {
+        let agreed =
+            UploadProgress::replicated(Incarnation(view.head.incarnation), view.destinations.get(&target.destination));
+        // What an earlier generation has uploaded without a receipt may be left behind.
+        let generation = self.context.generation(&view);
+        let is_new = self.generation.replace(generation) != Some(generation);
+        if is_new {
+            self.looks.succeeded();
+        }
+        if is_new || agreed.watermark > self.progress.watermark {
             self.progress = agreed;
             self.window = Window::new(agreed.watermark);
             self.gap = None;
@@ -213,8 +213,7 @@ impl Uploader {
         }
         let agreed_on = view.destinations.get(&target.destination);
         // An upload since the decree ends the detachment, even if the cluster has not recorded it yet.
-        let detached = agreed_on.is_some_and(|it| it.detached && it.lineage == agreed.lineage.0)
-            && agreed.watermark == self.progress.watermark;
+        let detached = agreed_on.is_some_and(|it| it.detached) && agreed.watermark == self.progress.watermark;
         if detached && self.gap.is_none() {
             tracing::info!(
                 database = %target.database,
@@ -224,16 +223,15 @@ impl Uploader {
             );
             self.open_gap();
         }
-        let handover = self.recorded_origin.copy.due(&view);
-        self.handover = handover.map(|handover| (handover, view.agent_label.clone()));
         self.database_bytes = u64::from(view.head.page_count) * u64::from(view.head.page_size);
         // Whatever arrived during a long upload has been waiting since then.
         let unseen_since = if self.window.is_full() { None } else { target.state().unseen_since.take() };
         self.fill_window(head, unseen_since.unwrap_or_else(Instant::now));
-        self.hold_for_agent(&view);
-        self.aim = if is_unchanged(&view) { Aim::Take } else { Aim::Start };
-        let agreed = agreed_progress(&view, &self.context.limits.destination);
-        self.must_look = self.tenure.is_due(self.context.options.is_single_machine(), &view, agreed);
+        self.awaits_agent = view.awaits_agent();
+        // Only a look shows whether a first upload is needed at all.
+        let is_unknown = self.progress.is_nothing() && !self.tenure.suffices(generation, Aim::Look);
+        self.must_look =
+            is_unknown || self.tenure.is_due(generation, agreed_progress(&view, &self.context.limits.destination));
         let mut state = target.state();
         let gets_on = state.fenced.is_some() && state.watermark != self.progress.watermark;
         state.watermark = self.progress.watermark;
@@ -259,7 +257,7 @@ impl Uploader {
         let database = self.context.target.database.clone();
         while self.gap.is_none() && !self.window.is_full() && self.window.last() < head {
             let after = self.window.last();
-            let records = self.context.log.segments(&database, self.progress.lineage, after, RECORDS_AT_A_TIME);
+            let records = self.context.log.segments(&database, self.progress.incarnation, after, RECORDS_AT_A_TIME);
             if records.is_empty() {
                 // The position log no longer has the next transactions. The window itself may still be in the log.
                 if !self.window.segments().is_empty() {
@@ -299,7 +297,7 @@ impl Uploader {
         self.report(over, true);
     }
 
-    async fn upload_window(&mut self, close_to: Txid) {
+    async fn upload_window(&mut self, close_to: Txid, start: u64) {
         self.window.seal();
         let limits = Arc::clone(&self.context.limits);
         let target = Arc::clone(&self.context.target);
@@ -314,35 +312,33 @@ impl Uploader {
             self.report(ahead, true);
         }
         target.state().uploading = true;
-        let uploaded = match self.upload_difference().await {
+        let uploaded = match self.upload_difference(start).await {
             Ok(None) => {
-                upload::upload_window(&self.context.log, destination, &target.database, &self.window, window_bytes)
-                    .await
+                let window = (&self.window, start);
+                let uploaded =
+                    upload::upload_window(&self.context.log, destination, &target.database, window, window_bytes);
+                uploaded.await.map(|bytes| (None, bytes))
             }
-            Ok(Some(uploaded)) => Ok(uploaded),
+            Ok(Some((chain, bytes))) => Ok((Some(chain), bytes)),
             Err(error) => Err(error),
         };
         let uploaded = match uploaded {
-            Err(UploadError::Gone(_)) if mutant("gap-counted-as-uploaded") => Ok(Uploaded::default()),
-            Ok(uploaded) => self.confirm().await.map(|()| uploaded),
-            uploaded => uploaded,
+            Err(UploadError::Gone(_)) if mutant("gap-counted-as-uploaded") => Ok(Some((None, 0))),
+            Ok(uploaded) => self.confirm(start).await.map(|is_done| is_done.then_some(uploaded)),
+            Err(error) => Err(error),
         };
         target.state().uploading = false;
         match uploaded {
-            Ok(uploaded) => {
+            Ok(None) => {}
+            Ok(Some((chain, bytes))) => {
                 let awaited = close_to > self.progress.watermark;
-                let now = self.now();
-                self.progress = self.progress.after_window(self.window.state(), self.counted(uploaded.bytes), now);
-                self.progress.snapshot_time =
-                    uploaded.copied.map_or(self.progress.snapshot_time, |copied| copied.min(now));
-                self.window = Window::new(self.progress.watermark);
-                self.expire_earlier();
+                let level = self.pass_window(chain, bytes);
                 if self.uploads.is_failing() {
                     sometimes("upload succeeded after it failed");
                 }
                 self.uploads.succeeded();
                 limits.succeeded();
-                target.metrics.uploaded(Level::Log, uploaded.bytes);
+                target.metrics.uploaded(level, bytes);
                 let mut state = target.state();
                 state.window_error = None;
                 state.last_success = Some(UnixMillis::now());
@@ -350,7 +346,8 @@ impl Uploader {
                 let awaited = awaited || state.close_to > self.progress.watermark || state.asked;
                 drop(state);
                 self.report(self.progress, awaited);
-                if page_hashes::are_due(self.database_bytes, self.recorded_origin.hashed_bytes) {
+                self.sweep_if_due();
+                if page_hashes::are_due(self.database_bytes, self.hashed_bytes) {
                     self.upload_hashes();
                 }
             }
@@ -363,42 +360,60 @@ impl Uploader {
         }
     }
 
+    /// Goes on after the window, which is uploaded with so many `bytes`; as the end of `chain` if it is a difference.
+    /// Returns the level of its object.
+    fn pass_window(&mut self, chain: Option<Chain>, bytes: u64) -> Level {
+        let (state, now) = (self.window.state(), self.now());
+        let (progress, level) = match chain {
+            Some(chain) => (self.progress.after_inherited(&chain, now), Level::Two),
+            None if self.window.first_copy().is_some() => {
+                self.hashed_bytes = 0;
+                (self.progress.after_inherited(&Chain::of_snapshot(state, bytes), now), Level::Snapshot)
+            }
+            None => (self.progress.after_window(state, self.counted(bytes), now), Level::Log),
+        };
+        (self.progress, self.window) = (progress, Window::new(progress.watermark));
+        level
+    }
+
     /// Uploads only what is new of the database's first copy, if the destination has an earlier state. `None` if not.
-    async fn upload_difference(&mut self) -> Result<Option<Uploaded>, UploadError> {
-        let lineage = self.progress.lineage;
-        let first = self.window.first_copy().filter(|_| self.progress.is_nothing() && self.whole_copy != lineage);
-        let Some(first) = first.cloned() else { return Ok(None) };
-        let uploaded = upload_difference(&self.context, &first).await?;
-        match uploaded {
-            Some(_) => self.window.keep_first(),
-            None => self.whole_copy = lineage,
-        }
+    async fn upload_difference(&mut self, start: u64) -> Result<Option<(Chain, u64)>, UploadError> {
+        let Some(first) = self.window.first_copy().filter(|_| !self.is_copy_whole) else { return Ok(None) };
+        let uploaded = upload_difference(&self.context, first, start).await?;
+        self.is_copy_whole = uploaded.is_none();
         Ok(uploaded)
     }
 
-    /// Begins to delete what has expired of earlier clusters, once this one has started. The sweeper does that too, but
-    /// a container may not live long enough for it.
-    fn expire_earlier(&mut self) {
-        if self.aim != Aim::Start || !std::mem::take(&mut self.recorded_origin.has_earlier) {
+    /// Begins to delete what has expired of an inherited history, once an upload has counted. The sweeper does that
+    /// too, but a container may not live long enough for it.
+    fn sweep_if_due(&mut self) {
+        if self.awaits_snapshot || self.tenure.look().is_none() || !std::mem::take(&mut self.must_sweep) {
             return;
         }
-        let context = self.context.clone();
+        let UploaderContext { log, limits, target, options, reporter, .. } = self.context.clone();
+        let watermark = self.progress.watermark.0;
         self.expiry = Some(Chore::begin(&self.context, async move {
-            let (limits, database) = (&context.limits, &context.target.database);
+            let (database, named) = (&target.database, limits.destination.clone());
+            // The floors only rise as far as the cluster knows the destination to be.
+            reporter.flush(database);
+            let is_behind =
+                |view: DatabaseView| agreed_progress(&view, &named).is_none_or(|it| it.watermark < watermark);
+            while log.database(database).is_some_and(is_behind) {
+                time::sleep(PROGRESS_POLL).await;
+            }
             let _turn = limits.merges.acquire().await;
-            if let Err(error) = earlier::delete_expired(&*context.log, &limits.destination, database).await {
+            if let Err(error) = (Sweeper { log, named, options }).sweep(database).await {
                 tracing::debug!(%database, %error, "cannot delete expired objects before the next sweep");
             }
         }));
     }
 
-    /// Begins to upload the hashes of the database's pages.
+    /// Begins to upload the hashes of the database's pages, unless the uploader is fenced.
     fn upload_hashes(&mut self) {
-        self.recorded_origin.hashed_bytes = self.database_bytes;
-        self.hashes = self
-            .tenure
-            .number()
-            .map(|_| page_hashes::begin_upload(&self.context, self.progress.lineage, self.progress.watermark));
+        let UploadProgress { incarnation, watermark, .. } = self.progress;
+        self.hashed_bytes = self.database_bytes;
+        let start = self.tenure.look().and(self.tenure.start());
+        self.hashes = start.map(|start| page_hashes::begin_upload(&self.context, incarnation, start, watermark));
     }
 
     /// Logs a failed upload. Call it before the error is recorded: the same one again is no news.
@@ -435,13 +450,15 @@ impl Uploader {
     /// Reports `progress` to the cluster, which bases receipts and retention on it. Only uploads that count are
     /// reported.
     fn report(&self, progress: UploadProgress, urgent: bool) {
-        let held = self.tenure.held();
-        if self.lacks_base || held.is_none() && !mutant("fenced-uploads-count") {
+        let look = self.tenure.look();
+        if self.awaits_snapshot || look.is_none() && !mutant("fenced-uploads-count") {
             return;
         }
         let UploadLimits { destination, .. } = &*self.context.limits;
         let due = first_expiry(&destination.retention, self.now());
+        // What was inherited may have expired already.
+        let due = if progress.inherited > Txid::NONE { due.min(self.now()) } else { due };
         let target = &self.context.target;
-        self.context.reporter.report(&target.database, destination, (progress, held), due, urgent);
+        self.context.reporter.report(&target.database, destination, (progress, look), due, urgent);
     }
 }

@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
+use seawall_history::Generation;
+use seawall_replica::state::DatabaseView;
+
 use super::progress::Reporter;
-use super::records::Records;
 use super::registry::UploaderRegistry;
 use super::status::UploaderState;
 use super::upload_limits::UploadLimits;
 use super::{CommittedLog, FanoutOptions, ImageSource};
+use crate::backup::Records;
 
 /// What an uploader works with.
 #[derive(Clone)]
@@ -23,6 +26,11 @@ pub(super) struct UploaderContext {
 }
 
 impl UploaderContext {
+    /// The generation of the database with this `view`.
+    pub(super) fn generation(&self, view: &DatabaseView) -> Generation {
+        self.options.generation(&*self.log, &view.generation)
+    }
+
     /// The records of the database at the destination.
     pub(super) fn records(&self) -> Records<'_> {
         Records { destination: &*self.limits.destination.destination, database: &self.target.database }

@@ -9,8 +9,8 @@ use seawall_host::probe::mutant;
 use seawall_host::time::UnixMillis;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::object_name::ObjectMismatch;
-use seawall_proto::position::{Lineage, PageNumber, PageSize, Position, Txid};
-use seawall_proto::segment::{SegmentError, SegmentEvent, SegmentKind, Transaction};
+use seawall_proto::position::{PageNumber, PageSize, Position, Txid};
+use seawall_proto::segment::{SegmentError, SegmentEvent, Transaction};
 use seawall_proto::state::{PageVector, ProofError, StateProof};
 
 use super::checkpoint::Checkpoint;
@@ -28,12 +28,6 @@ pub(super) enum ApplyError {
     /// was reached, the object before it may be the wrong one.
     #[error("{object} from {origin} is damaged: {cause}")]
     Damaged { origin: String, object: String, cause: String, continues: Option<Checksum> },
-    /// The wanted txid is one of those that the object skips. Another source may have a state with that txid.
-    #[error(
-        "{origin} has no state with txid {wanted}: when the cluster was recovered, it skipped from txid {before} to \
-         {after}. A destination that was ahead of the cluster may have that state"
-    )]
-    Skipped { origin: String, wanted: Txid, before: Txid, after: Txid },
     /// The object could not be read.
     #[error(transparent)]
     Source(#[from] SourceError),
@@ -100,15 +94,15 @@ pub(super) struct Applier<F = DatabaseFile> {
 
 impl Applier {
     /// The empty database, in `file`, which is empty.
-    pub(super) fn new(file: File, lineage: Lineage) -> Self {
-        Self::at(StateProof::empty(lineage), DatabaseFile::new(file))
+    pub(super) fn new(file: File) -> Self {
+        Self::at(StateProof::empty(), DatabaseFile::new(file))
     }
 
     /// Goes back to the empty database.
-    pub(super) async fn restart(&mut self, lineage: Lineage) -> io::Result<()> {
+    pub(super) async fn restart(&mut self) -> io::Result<()> {
         // No earlier write may reach the file after this.
         self.file.wait_for_writes().await?;
-        *self = Self::new(self.file.file(), lineage);
+        *self = Self::new(self.file.file());
         Ok(())
     }
 
@@ -157,10 +151,10 @@ impl<F: PageFile> Applier<F> {
     }
 
     /// Starts over with the empty database, whatever the file contains. Returns the previous state.
-    pub(super) fn start_over(&mut self, lineage: Lineage) -> StateProof {
+    pub(super) fn start_over(&mut self) -> StateProof {
         self.drop_stage();
         self.torn = false;
-        std::mem::replace(&mut self.state, StateProof::empty(lineage))
+        std::mem::replace(&mut self.state, StateProof::empty())
     }
 
     /// The state reached.
@@ -206,14 +200,6 @@ impl<F: PageFile> Applier<F> {
         while let Some(batch) = reading.next(number).await {
             read(batch.read);
             for event in batch.events {
-                if let SegmentEvent::Header(header) = &event
-                    && header.kind == SegmentKind::Squashed
-                    && until < header.last
-                    && object.name.check_header(header).is_ok()
-                {
-                    let (origin, before) = (object.origin.to_string(), header.position_before().txid);
-                    return Err(ApplyError::Skipped { origin, wanted: until, before, after: header.last });
-                }
                 self.take(object, event).await.map_err(damaged)?;
                 if self.position().txid == until {
                     return Ok(());
@@ -237,7 +223,7 @@ impl<F: PageFile> Applier<F> {
         match event {
             SegmentEvent::Header(header) => {
                 object.name.check_header(&header)?;
-                Ok(self.state.begin_object(&object.name, &header)?)
+                Ok(self.state.begin(&header)?)
             }
             SegmentEvent::Page { txid, .. } if self.state.includes(txid) => Ok(()),
             SegmentEvent::Page { page, bytes, .. } => self.page(page, bytes).await,

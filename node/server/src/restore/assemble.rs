@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use seawall_history::Note;
 use seawall_host::disk::File;
 use seawall_host::probe::sometimes;
 use seawall_host::time::UnixMillis;
@@ -41,9 +42,9 @@ enum Applied {
 
 impl<'a, 's> Assembly<'a, 's> {
     /// Begins with an empty database in `file`, the temporary file of `target`.
-    pub(super) fn new(search: &'a mut Search<'s>, target: &'a Target, file: File, plan: &Plan) -> Self {
+    pub(super) fn new(search: &'a mut Search<'s>, target: &'a Target, file: File) -> Self {
         let checkpoints = Checkpoints::new(target, search.options);
-        let applier = Applier::new(file, plan.lineage);
+        let applier = Applier::new(file);
         Self { search, target, applier, checkpoints, sources: Vec::new(), unconfirmed: None }
     }
 
@@ -88,13 +89,13 @@ impl<'a, 's> Assembly<'a, 's> {
         let position = checkpoint.position;
         let Some(rest) = self.search.plan_from(position, plan) else {
             self.search.progress.warn(&format!(
-                "an interrupted restore left {position}, which does not lead to lineage {} txid {}: starting over",
-                plan.lineage, plan.target
+                "an interrupted restore left {position}, which does not lead to txid {}: starting over",
+                plan.target
             ));
             return Ok(None);
         };
         if !self.applier.resume(checkpoint).await.map_err(RestoreError::Disk)? {
-            self.applier.restart(plan.lineage).await.map_err(RestoreError::Disk)?;
+            self.applier.restart().await.map_err(RestoreError::Disk)?;
             return Ok(None);
         }
         sometimes("restore resumed");
@@ -153,7 +154,7 @@ impl<'a, 's> Assembly<'a, 's> {
         if proven.is_none() || plan.steps.first().is_some_and(|step| step.from != reached.txid) {
             self.unconfirmed = None;
             self.checkpoints.forget().await;
-            self.applier.restart(plan.lineage).await.map_err(RestoreError::Disk)?;
+            self.applier.restart().await.map_err(RestoreError::Disk)?;
         }
         Ok(plan)
     }
@@ -164,7 +165,7 @@ impl<'a, 's> Assembly<'a, 's> {
         self.unconfirmed = None;
         self.checkpoints.forget().await;
         let plan = self.search.plan(None).await?;
-        self.applier.restart(plan.lineage).await.map_err(RestoreError::Disk)?;
+        self.applier.restart().await.map_err(RestoreError::Disk)?;
         Ok(plan)
     }
 
@@ -178,6 +179,7 @@ impl<'a, 's> Assembly<'a, 's> {
         integrity::check(temporary, self.search.options.integrity_check).await.map_err(RestoreError::Integrity)?;
         Ok(Restored {
             position,
+            note: Note::default(),
             time: UnixMillis(self.applier.commit_time_ms()),
             size: self.applier.size(),
             sources: self.sources.clone(),

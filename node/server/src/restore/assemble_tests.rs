@@ -3,7 +3,6 @@ use std::path::Path;
 use bytes::Bytes;
 use proptest::prelude::*;
 use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::Lineage;
 use testkit::history::History;
 
 use super::super::memory_source::MemorySource;
@@ -31,7 +30,7 @@ async fn attempt(source: &MemorySource, output: &Path, when: When, leaves: Leave
     assert!(search.begin().await.unwrap());
     let plan = search.plan(None).await.unwrap();
     let (target, file) = Target::prepare(output, false).await.unwrap();
-    let mut assembly = Assembly::new(&mut search, &target, file, &plan);
+    let mut assembly = Assembly::new(&mut search, &target, file);
     match assembly.run(plan).await {
         Ok(restored) => {
             let bytes = std::fs::read(target.temporary()).unwrap();
@@ -146,17 +145,21 @@ fn what_was_proven_is_not_read_again() {
 }
 
 #[test]
-fn a_lineage_that_continues_another_one_is_restored_and_resumed() {
+fn a_generation_that_continues_another_one_is_restored_and_resumed() {
     let first = History::random(20, 7);
-    let mut next = first.continued(2, 18);
+    let mut next = first.continued(5, 18);
     let pages = first.states[18].page_count;
     next.commit(&[1], pages, 8);
     next.commit(&[1, pages + 1], pages + 1, 9);
-    let (name, bytes) = next.log(1, 1);
-    let difference = (ObjectName { base: Some((Lineage(1), Txid(18))), ..name }, bytes);
     let directory = tempfile::tempdir().unwrap();
     let output = directory.path().join("restored.db");
-    let mut objects = vec![first.snapshot(10), first.log(11, 20), difference, next.log(2, 2)];
+    let mut objects = vec![
+        first.snapshot(10),
+        first.log(11, 18),
+        first.log(19, 20),
+        next.squashed(Level::One, 19, 19),
+        next.log(20, 20),
+    ];
     run(async {
         let failing = failing_from(20, &objects);
         assert!(attempt(&failing, &output, When::Newest, Leaves::Checkpoint).await.is_none());
@@ -164,8 +167,8 @@ fn a_lineage_that_continues_another_one_is_restored_and_resumed() {
         objects[0].1 = Bytes::from_static(b"nonsense");
         let source = MemorySource::of(objects);
         let (restored, bytes) = attempt(&source, &output, When::Newest, Leaves::Checkpoint).await.unwrap();
-        assert_eq!(restored.position, next.position(2));
-        assert!(bytes == next.states[2].file());
+        assert_eq!(restored.position, next.position(20));
+        assert!(bytes == next.states[20].file());
     });
 }
 
@@ -173,7 +176,7 @@ fn a_lineage_that_continues_another_one_is_restored_and_resumed() {
 fn of_two_states_with_one_txid_the_one_that_was_continued_is_restored() {
     let common = History::random(10, 7);
     let both = [1, 2].map(|fill| {
-        let mut history = History { lineage: 1, states: common.states.clone() };
+        let mut history = common.continued(common.start, 10);
         for page in [1, 2] {
             history.commit(&[page], common.states[10].page_count, fill);
         }

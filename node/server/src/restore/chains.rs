@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::Txid;
 
 use super::plan::{Goal, Plan, PlanError, Reach, Step, is_snapshot, keeps_transactions, last_of};
 use super::source::SourceObject;
@@ -26,95 +26,58 @@ impl Best {
 /// The chains that some objects form. To plan more than once with the same objects, keep this.
 pub(crate) struct Chains<'a> {
     objects: &'a [SourceObject],
-    /// The usable objects of each lineage, as indexes.
-    lineages: BTreeMap<Lineage, Vec<usize>>,
-    /// The objects that continue the state of another lineage, if that can be restored, and through how many other
-    /// lineages that leads, at most.
-    depths: BTreeMap<usize, usize>,
+    /// The usable objects, as indexes.
+    usable: Vec<usize>,
 }
 
 impl<'a> Chains<'a> {
     /// The chains of `objects`, without those that are not `usable`.
     pub(crate) fn new(objects: &'a [SourceObject], usable: impl Fn(usize) -> bool) -> Self {
-        let mut lineages: BTreeMap<Lineage, Vec<usize>> = BTreeMap::new();
-        // What continues each lineage, and after which txid.
-        let mut waiting: BTreeMap<Lineage, Vec<(Txid, usize)>> = BTreeMap::new();
-        for (index, object) in objects.iter().enumerate().filter(|(index, _)| usable(*index)) {
-            lineages.entry(object.name.lineage).or_default().push(index);
-            if let Some((lineage, txid)) = object.name.base {
-                waiting.entry(lineage).or_default().push((txid, index));
-            }
-        }
-        let mut chains = Self { objects, lineages, depths: BTreeMap::new() };
-        let (mut extended, mut depth): (BTreeSet<Lineage>, _) = (waiting.keys().copied().collect(), 0);
-        // Each round finds what the last one has made possible, so names that form a circle are never found.
-        while !extended.is_empty() {
-            let mut found = Vec::new();
-            for lineage in extended {
-                let Some(open) = waiting.get_mut(&lineage) else { continue };
-                let reaches = chains.reachable(lineage);
-                let is_restorable = |(txid, _): &(Txid, usize)| reaches.iter().any(|reach| reach.txids.contains(txid));
-                let (restorable, rest): (Vec<_>, Vec<_>) = std::mem::take(open).into_iter().partition(is_restorable);
-                *open = rest;
-                found.extend(restorable.into_iter().map(|(_, index)| index));
-            }
-            extended = found.iter().map(|index| objects[*index].name.lineage).collect();
-            chains.depths.extend(found.into_iter().map(|index| (index, depth)));
-            depth += 1;
-        }
-        chains
+        Self { objects, usable: (0..objects.len()).filter(|index| usable(*index)).collect() }
     }
 
     /// As [`plan::plan`](super::plan::plan).
     ///
     /// # Errors
     /// The same.
-    pub(crate) fn plan(&self, lineage: Lineage, from: Option<Txid>, goal: Goal) -> Result<Plan, PlanError> {
+    pub(crate) fn plan(&self, from: Option<Txid>, goal: Goal) -> Result<Plan, PlanError> {
         let objects = self.objects;
-        if !self.lineages.contains_key(&lineage) && !objects.iter().any(|object| object.name.lineage == lineage) {
-            let lineages: BTreeSet<Lineage> = objects.iter().map(|object| object.name.lineage).collect();
-            return Err(PlanError::Nothing { lineage, lineages: lineages.into_iter().collect() });
+        if objects.is_empty() {
+            return Err(PlanError::Nothing);
         }
         let limit = match goal {
             Goal::Newest => Txid(u64::MAX),
             Goal::Exactly(txid) => txid,
         };
-        let best = self.search(lineage, |index| self.has_base(index), from, limit);
+        let best = self.search(from, limit);
         let target = match goal {
             // What is before a gap must not pass for the newest state: whoever goes on from there loses the rest.
-            Goal::Newest => last_of(objects, lineage).unwrap_or_default(),
+            Goal::Newest => last_of(objects).unwrap_or_default(),
             Goal::Exactly(txid) => txid,
         };
         if !best.contains_key(&target) {
             let below = best.last_key_value().map(|(txid, _)| *txid).filter(|txid| *txid != Txid::NONE);
             if goal == Goal::Newest && below.is_none() {
-                return Err(PlanError::NoStart(lineage));
+                return Err(PlanError::NoStart);
             }
-            let reaches = self.reachable(lineage);
+            let reaches = self.reachable();
             let above = reaches.iter().map(|reach| *reach.txids.start()).filter(|txid| *txid > target).min();
-            return Err(PlanError::Unreachable { target, lineage, below, above });
+            return Err(PlanError::Unreachable { target, below, above });
         }
-        let mut steps = steps_to(&best, target);
-        while let Some(first) = steps.first().map(|step| step.object)
-            && let Some((lineage, txid)) = objects[first].name.base
-        {
-            let earlier = self.search(lineage, |index| self.precedes(index, first), None, txid);
-            steps.splice(0..0, steps_to(&earlier, txid));
-        }
-        Ok(Plan { lineage, target, steps })
+        Ok(Plan { target, steps: steps_to(&best, target) })
     }
 
     /// Plans from the state `from` to the newest one with a merged object that begins before it. That has the last
     /// version of each page that changed since `from`, too. Usually, level 0 has not got that far yet.
-    pub(super) fn plan_over(&self, lineage: Lineage, from: Txid) -> Option<Plan> {
-        let all = self.lineages.get(&lineage).into_iter().flatten().copied();
+    pub(super) fn plan_over(&self, from: Txid) -> Option<Plan> {
+        let all = self.usable.iter().copied();
         let plans = all.filter_map(|index| {
             let until = self.objects[index].name.last;
             let first = Step { object: index, from, until };
             if !first.goes_back(self.objects) || until <= from {
                 return None;
             }
-            let mut plan = self.plan(lineage, Some(until), Goal::Newest).ok()?;
+            let mut plan = self.plan(Some(until), Goal::Newest).ok()?;
             plan.steps.insert(0, first);
             Some(plan)
         });
@@ -122,10 +85,10 @@ impl<'a> Chains<'a> {
     }
 
     /// As [`plan::reachable`](super::plan::reachable).
-    pub(crate) fn reachable(&self, lineage: Lineage) -> Vec<Reach> {
-        let best = self.search(lineage, |index| self.has_base(index), None, Txid(u64::MAX));
+    pub(crate) fn reachable(&self) -> Vec<Reach> {
+        let best = self.search(None, Txid(u64::MAX));
         let mut ranges = Vec::new();
-        for index in self.lineages.get(&lineage).into_iter().flatten().copied().filter(|index| self.has_base(*index)) {
+        for index in self.usable.iter().copied() {
             let object = &self.objects[index];
             let name = &object.name;
             let before = Txid(name.first.0 - 1);
@@ -141,28 +104,10 @@ impl<'a> Chains<'a> {
         ranges
     }
 
-    /// Whether an object continues nothing that is missing.
-    fn has_base(&self, index: usize) -> bool {
-        self.objects[index].name.base.is_none() || self.depths.contains_key(&index)
-    }
-
-    /// Whether an object may be on the way to the state that `later` continues. It may only continue lineages that were
-    /// found earlier, so that no way is a circle.
-    fn precedes(&self, index: usize, later: usize) -> bool {
-        let is_earlier = |depth: &usize| self.depths.get(&later).is_some_and(|later| depth < later);
-        self.objects[index].name.base.is_none() || self.depths.get(&index).is_some_and(is_earlier)
-    }
-
-    /// The best way to every state of `lineage` at which a step may end, with the usable objects that `may_use` allows.
-    fn search(
-        &self,
-        lineage: Lineage,
-        may_use: impl Fn(usize) -> bool,
-        from: Option<Txid>,
-        limit: Txid,
-    ) -> BTreeMap<Txid, Best> {
-        let candidates = self.lineages.get(&lineage).into_iter().flatten().copied().filter(|index| may_use(*index));
-        let candidates: Vec<(usize, &SourceObject)> = candidates.map(|index| (index, &self.objects[index])).collect();
+    /// The best way to every state at which a step may end.
+    fn search(&self, from: Option<Txid>, limit: Txid) -> BTreeMap<Txid, Best> {
+        let candidates: Vec<(usize, &SourceObject)> =
+            self.usable.iter().map(|index| (*index, &self.objects[*index])).collect();
         // It can pay to leave a run of transactions early, if a merged object continues from its middle.
         let stops: BTreeSet<Txid> = candidates
             .iter()

@@ -10,12 +10,12 @@ use bytes::Bytes;
 use seawall_host::disk;
 use seawall_host::time::UnixMillis;
 use seawall_proto::checksum::{Checksum, is_intact};
-use seawall_proto::position::{Lineage, PageSize, Position, Txid};
+use seawall_proto::position::{PageSize, Position, Txid};
 use seawall_proto::version::refuse_newer;
 
 const MAGIC: [u8; 8] = *b"SEAWRST\x01";
-/// Magic, lineage, txid, checksum, commit time, page size, page count.
-const FIXED_LEN: usize = 8 + 4 * 8 + 2 * 4;
+/// Magic, txid, checksum, commit time, page size, page count.
+const FIXED_LEN: usize = 8 + 3 * 8 + 2 * 4;
 /// The checkpoint of the largest database that SQLite allows, in bytes.
 const MAX_LEN: usize = FIXED_LEN + 8 * u32::MAX as usize + 4;
 
@@ -31,10 +31,10 @@ pub(super) struct Checkpoint {
 
 impl Checkpoint {
     fn encode(&self) -> Bytes {
-        let Self { position: Position { lineage, txid, checksum }, time, page_size, hashes } = self;
+        let Self { position: Position { txid, checksum }, time, page_size, hashes } = self;
         let mut out = Vec::with_capacity(FIXED_LEN + 8 * hashes.len() + 4);
         out.extend_from_slice(&MAGIC);
-        for number in [lineage.0, txid.0, checksum.0, time.0 as u64] {
+        for number in [txid.0, checksum.0, time.0 as u64] {
             out.extend_from_slice(&number.to_le_bytes());
         }
         out.extend_from_slice(&page_size.bytes().to_le_bytes());
@@ -52,14 +52,14 @@ impl Checkpoint {
         if !is_intact(crc32c::crc32c(checked), crc) {
             return None;
         }
-        let (numbers, rest) = rest.split_first_chunk::<32>()?;
+        let (numbers, rest) = rest.split_first_chunk::<24>()?;
         let number = |at: usize| u64::from_le_bytes(std::array::from_fn(|i| numbers[at * 8 + i]));
         let (page_size, rest) = rest.split_first_chunk()?;
         let (count, rest) = rest.split_first_chunk()?;
         let (hashes, []) = rest.as_chunks::<8>() else { return None };
         let checkpoint = Self {
-            position: Position { lineage: Lineage(number(0)), txid: Txid(number(1)), checksum: Checksum(number(2)) },
-            time: UnixMillis(number(3) as i64),
+            position: Position { txid: Txid(number(0)), checksum: Checksum(number(1)) },
+            time: UnixMillis(number(2) as i64),
             page_size: PageSize::new(u32::from_le_bytes(*page_size)).ok()?,
             hashes: hashes.iter().map(|hash| Checksum(u64::from_le_bytes(*hash))).collect(),
         };
@@ -93,10 +93,10 @@ mod tests {
 
     use super::*;
 
-    fn checkpoint(hashes: Vec<u64>, lineage: u64, time: i64) -> Checkpoint {
+    fn checkpoint(hashes: Vec<u64>, time: i64) -> Checkpoint {
         let checksum = Checksum(hashes.iter().fold(0, |sum, hash| sum ^ hash));
         Checkpoint {
-            position: Position { lineage: Lineage(lineage), txid: Txid(7), checksum },
+            position: Position { txid: Txid(7), checksum },
             time: UnixMillis(time),
             page_size: PageSize::new(4096).unwrap(),
             hashes: hashes.into_iter().map(Checksum).collect(),
@@ -105,14 +105,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn comes_back_as_it_was(hashes: Vec<u64>, lineage: u64, time: i64) {
-            let checkpoint = checkpoint(hashes, lineage, time);
+        fn comes_back_as_it_was(hashes: Vec<u64>, time: i64) {
+            let checkpoint = checkpoint(hashes, time);
             prop_assert_eq!(Checkpoint::parse(&checkpoint.encode()), Some(checkpoint));
         }
 
         #[test]
         fn anything_else_is_none(hashes: Vec<u64>, at: prop::sample::Index, bit in 0..8_u32, noise: Vec<u8>) {
-            let whole = checkpoint(hashes, 1, 0).encode();
+            let whole = checkpoint(hashes, 0).encode();
             let mut damaged = whole.to_vec();
             damaged[at.index(whole.len())] ^= 1 << bit;
             prop_assert_eq!(Checkpoint::parse(&damaged), None);
@@ -122,7 +122,7 @@ mod tests {
 
         #[test]
         fn hashes_that_do_not_give_the_checksum_are_no_proof(hashes: Vec<u64>, other in 1..u64::MAX) {
-            let mut lying = checkpoint(hashes, 1, 0);
+            let mut lying = checkpoint(hashes, 0);
             lying.position.checksum.0 ^= other;
             prop_assert_eq!(Checkpoint::parse(&lying.encode()), None);
         }

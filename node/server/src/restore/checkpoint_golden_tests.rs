@@ -18,7 +18,7 @@ fn directory() -> tempfile::TempDir {
 
 fn checkpoint() -> Checkpoint {
     Checkpoint {
-        position: Position { lineage: Lineage(3), txid: Txid(7), checksum: Checksum(0x0123_4567_89ab_cdef) },
+        position: Position { txid: Txid(7), checksum: Checksum(0x0123_4567_89ab_cdef) },
         time: UnixMillis(1_700_000_000_000),
         page_size: PageSize::new(4096).unwrap(),
         hashes: [0x0123_4567_0000_0000, 0, 0x89ab_cdef].map(Checksum).into(),

@@ -8,18 +8,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryFutureExt, stream};
+use seawall_history::{GenerationId, State};
 use seawall_host::net::{Address, Channel, ChannelOptions};
 use seawall_host::time;
-use seawall_proto::MAX_MESSAGE_BYTES;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::ObjectName;
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Position, Txid};
 use seawall_proto::v1::restore_client::RestoreClient;
-use seawall_proto::v1::{Chunk, DescribeRequest, DescribeResponse, ReadObjectRequest, RestoreObject, State};
+use seawall_proto::v1::{Chunk, DescribeRequest, DescribeResponse, ReadObjectRequest, RestoreObject};
+use seawall_proto::{MAX_MESSAGE_BYTES, v1};
 use tonic::{Code, Status, Streaming};
 
-use super::source::{ByteStream, Listing, RestoreSource, SearchScope, SourceError, SourceObject};
+use super::merge::{Named, merge};
+use super::source::{ByteStream, GenerationSummary, Listing, RestoreSource, SearchScope, SourceError, SourceObject};
 
 /// How long a node may take to say what it has; longer if it also lists the destinations.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -79,12 +81,7 @@ impl ClusterSource {
             database: self.database.to_string(),
             allow_stale: self.allow_stale,
             include_destinations: wide,
-            after: after.map(|state| State {
-                lineage: state.lineage.0,
-                txid: state.txid.0,
-                checksum: state.checksum.0,
-                fenced: false,
-            }),
+            after: after.map(Into::into),
         };
         let limit = if wide { DESCRIBE_WIDE_TIMEOUT } else { DESCRIBE_TIMEOUT };
         let answer = time::timeout(limit, client.describe(request)).await;
@@ -94,7 +91,7 @@ impl ClusterSource {
     /// Lists what the nodes have; with `after`, what the first one that answers has after that state.
     async fn list_nodes(&self, scope: SearchScope, after: Option<Position>) -> Result<Listing, SourceError> {
         let mut listing = Listing::default();
-        let mut failures = Vec::new();
+        let (mut answers, mut failures) = (Vec::new(), Vec::new());
         let mut answered = 0;
         let mut destinations_seen = false;
         let first = if after.is_some() { self.informant.load(Ordering::Relaxed) } else { 0 };
@@ -119,11 +116,11 @@ impl ClusterSource {
             destinations_seen |= wide && answer.unreachable.is_empty();
             let unreachable = answer.unreachable.iter().map(|(name, cause)| format!("destination {name}: {cause}"));
             listing.warnings.extend(unreachable.clone());
-            if wide && answer.head.is_none() {
+            if answer.head.is_none() {
                 // One node that reaches all destinations is enough.
                 listing.unlisted = unreachable.collect();
             }
-            self.add(&mut listing, node, &answer);
+            answers.push(Named { name: format!("node {address}"), listing: self.listing(node, answer) });
             if after.is_some() {
                 self.informant.store(node, Ordering::Relaxed);
                 break;
@@ -138,63 +135,76 @@ impl ClusterSource {
             return Err(SourceError::Unusable { origin: self.shown.clone(), cause });
         }
         listing.warnings.extend(failures);
-        Ok(listing)
+        answers.push(Named { name: self.shown.clone(), listing });
+        let mut merged = merge(answers).map_err(|cause| SourceError::Unusable { origin: self.shown.clone(), cause })?;
+        // A destination is the same whichever node reads it.
+        let mut known = BTreeSet::new();
+        merged.objects.retain(|object| known.insert((Arc::clone(&object.origin), object.name.to_string())));
+        Ok(merged)
     }
 
-    fn add(&self, listing: &mut Listing, node: usize, answer: &DescribeResponse) {
-        let address = &self.nodes[node].0;
-        if let Some(head) = &answer.head {
-            let head =
-                Position { lineage: Lineage(head.lineage), txid: Txid(head.txid), checksum: Checksum(head.checksum) };
-            let newer = |known: &Position| (head.lineage, head.txid) > (known.lineage, known.txid);
-            if head.txid > Txid::NONE && listing.head.as_ref().is_none_or(newer) {
-                if answer.stale {
-                    listing.warnings.push(format!("{address} has no leader: its own newest state is {head}"));
-                }
-                listing.head = Some(head);
-                listing.head_is_stale = answer.stale;
-            }
+    /// What the `answer` of a node says.
+    fn listing(&self, node: usize, answer: DescribeResponse) -> Listing {
+        let (address, head) = (&self.nodes[node].0, answer.head.map(Position::from));
+        let newest = State { ancestry: answer.ancestry[..].into(), checksum: head.map(|head| head.checksum) };
+        let generation = |it: v1::GenerationSummary| GenerationSummary {
+            id: GenerationId(it.generation),
+            last: Txid(it.last),
+            holder: it.holder,
+        };
+        let mut listing = Listing {
+            newest: newest.ancestry.generation().map(|_| newest),
+            head,
+            head_is_stale: answer.stale,
+            writer: answer.writer,
+            generations: answer.generations.into_iter().map(generation).collect(),
+            warnings: answer.warnings,
+            ..Listing::default()
+        };
+        if let Some(head) = head.filter(|_| answer.stale) {
+            listing.warnings.push(format!("{address} has no leader: its own newest state is txid {}", head.txid));
         }
-        listing.warnings.extend(answer.ahead.iter().map(|(destination, txid)| {
-            format!(
-                "the cluster lost the last commits in its recovery, but destination {destination} has them, up to txid \
-                 {txid}: for the newest state, restore from its URL alone"
-            )
-        }));
-        let origins = answer.origins.iter().map(|(lineage, origin)| (Lineage(*lineage), origin.clone()));
-        listing.origins.extend(origins);
-        let known: BTreeSet<(String, String)> =
-            listing.objects.iter().map(|object| (object.origin.to_string(), object.name.to_string())).collect();
-        for object in &answer.objects {
-            let Some(name) = parse_name(object) else { continue };
-            let origin = if object.source == NODE { format!("node {address}") } else { object.source.clone() };
-            // A destination is the same whichever node reads it.
-            if known.contains(&(origin.clone(), name.to_string())) {
-                continue;
-            }
-            listing.objects.push(SourceObject {
+        for described in &answer.objects {
+            let Some(name) = parse_name(described) else { continue };
+            let origin = if described.source == NODE { format!("node {address}") } else { described.source.clone() };
+            let commit_time_ms = (described.commit_time_ms != 0).then_some(described.commit_time_ms);
+            let object = SourceObject {
                 origin: Arc::from(origin),
                 route: node as u32,
                 name,
-                size: object.size,
-                commit_time_ms: (object.commit_time_ms != 0).then_some(object.commit_time_ms),
-            });
+                size: described.size,
+                commit_time_ms,
+            };
+            match described.left_by {
+                0 => listing.objects.push(object),
+                generation => listing.left_behind.push((GenerationId(generation), object)),
+            }
         }
+        listing
     }
 }
 
 /// The name of an object as a node describes it; `None` if it is invalid.
-fn parse_name(object: &RestoreObject) -> Option<ObjectName> {
-    let (level, base) = ObjectName::parse_folder(&object.level)?;
-    let name = ObjectName {
-        lineage: Lineage(object.lineage),
-        level,
-        first: Txid(object.first),
-        last: Txid(object.last),
-        checksum_after: Checksum(object.checksum_after),
-        base,
-    };
-    (1 <= object.first && object.first <= object.last && object.lineage >= 1).then_some(name)
+pub(crate) fn parse_name(object: &RestoreObject) -> Option<ObjectName> {
+    let (first, last, checksum_after) = (Txid(object.first), Txid(object.last), Checksum(object.checksum_after));
+    let name = ObjectName { level: object.level.parse().ok()?, first, last, start: object.start, checksum_after };
+    (Txid::NONE < first && first <= last && last.0 < u64::MAX).then_some(name)
+}
+
+/// The message that describes `object`.
+pub(crate) fn describe_object(object: &SourceObject, source: &str) -> RestoreObject {
+    let ObjectName { level, first, last, start, checksum_after } = object.name;
+    RestoreObject {
+        source: source.to_owned(),
+        start,
+        first: first.0,
+        last: last.0,
+        checksum_after: checksum_after.0,
+        level: level.to_string(),
+        left_by: 0,
+        size: object.size,
+        commit_time_ms: object.commit_time_ms.unwrap_or_default(),
+    }
 }
 
 impl RestoreSource for ClusterSource {
@@ -216,19 +226,9 @@ impl RestoreSource for ClusterSource {
 
     fn read(&self, object: &SourceObject) -> ByteStream {
         let own = object.origin.starts_with("node ");
-        let source = if own { NODE.to_owned() } else { object.origin.to_string() };
         let request = ReadObjectRequest {
             database: self.database.to_string(),
-            object: Some(RestoreObject {
-                source,
-                lineage: object.name.lineage.0,
-                first: object.name.first.0,
-                last: object.name.last.0,
-                checksum_after: object.name.checksum_after.0,
-                level: object.name.folder(),
-                size: object.size,
-                commit_time_ms: object.commit_time_ms.unwrap_or_default(),
-            }),
+            object: Some(describe_object(object, if own { NODE } else { &object.origin })),
             offset: 0,
             length: 0,
             restoring: self.restoring.load(Ordering::Relaxed),

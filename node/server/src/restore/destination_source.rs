@@ -1,24 +1,19 @@
 //! Restores from one destination.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
-use prost::Message;
-use seawall_destination::{Destination, DestinationError, ListedObject};
-use seawall_host::time::{self, Instant};
+use seawall_destination::{Destination, DestinationError};
+use seawall_host::time::Instant;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::handover::Handover;
-use seawall_proto::object_name::{ObjectName, lineage_of_origin, log_prefix, origin_name};
-use seawall_proto::position::{Lineage, Position};
-use seawall_proto::v1;
-use seawall_replica::state::MAX_LABEL_BYTES;
+use seawall_proto::object_name::{ObjectName, log_prefix};
+use seawall_proto::position::Position;
 
-use super::ancestry::{Origins, bridge_gaps, find_parents, find_survivors};
 use super::source::{ByteStream, Listing, PartRead, RestoreSource, SearchScope, SourceError, SourceObject};
+use crate::backup::{Backup, Listed, Records};
 
 /// The length of one ranged read where an object is streamed, in bytes.
 const RANGE_BYTES: u64 = 4 << 20;
@@ -26,19 +21,8 @@ const RANGE_BYTES: u64 = 4 << 20;
 /// Concurrent ranged reads of such an object.
 const RANGES_AT_ONCE: usize = 4;
 
-/// Size limit of an origin, in bytes.
-const MAX_ORIGIN_BYTES: u64 = 16 << 10;
-
-/// Concurrent reads of origins.
-const ORIGINS_AT_ONCE: usize = 32;
-
-/// How often to try to read an origin, and how long to wait in between. Without it, its lineage looks like another
-/// cluster's, and the restore would ask which one to take.
-const ORIGIN_ATTEMPTS: u32 = 3;
-const ORIGIN_PAUSE: Duration = Duration::from_millis(300);
-
 /// A restore that follows a database lists all of its objects this often. In between, it only looks for the next one,
-/// which costs a single request, however many objects there are.
+/// and for the next record. That costs two requests, however many objects there are.
 const ALL_LISTED_EVERY: Duration = Duration::from_secs(60);
 
 /// A database at a destination.
@@ -47,115 +31,22 @@ pub struct DestinationSource {
     destination: Arc<dyn Destination>,
     database: DatabaseName,
     origin: Arc<str>,
-    /// When a restore that follows the database last listed all objects.
-    all_listed: Arc<Mutex<Option<Instant>>>,
-    /// The origins that have been read. They never change.
-    origins: Arc<Mutex<Origins>>,
+    all_listed: Arc<Mutex<Option<AllListed>>>,
 }
+
+/// When a restore that follows the database last listed all objects, and what it found.
+type AllListed = (Instant, Arc<Backup>);
 
 impl DestinationSource {
     /// The objects of `database` below the root of `destination`.
     pub fn new(destination: Arc<dyn Destination>, database: DatabaseName) -> Self {
         let origin = Arc::from(format!("{}/{database}", destination.url().trim_end_matches('/')));
-        Self { destination, database, origin, all_listed: Arc::default(), origins: Arc::default() }
+        Self { destination, database, origin, all_listed: Arc::default() }
     }
-}
 
-/// The segments of `database` at `destination`, with their sizes.
-///
-/// # Errors
-/// As [`Destination::list`].
-pub(crate) async fn list_segments(
-    destination: &dyn Destination,
-    database: &DatabaseName,
-) -> Result<Vec<(ObjectName, u64)>, DestinationError> {
-    let segments = list_names(destination, database).await?.into_iter();
-    Ok(segments.filter_map(|(name, size)| Some((name.parse().ok()?, size))).collect())
-}
-
-/// All objects of `database` at `destination`: their names below it, and their sizes.
-pub(crate) async fn list_names(
-    destination: &dyn Destination,
-    database: &DatabaseName,
-) -> Result<Vec<(String, u64)>, DestinationError> {
-    // With the `@`, so that databases named below this one are not listed.
-    Ok(below(database, destination.list(&format!("{database}/@")).await?))
-}
-
-/// The names of objects below `database`, and their sizes.
-fn below(database: &DatabaseName, listed: Vec<ListedObject>) -> Vec<(String, u64)> {
-    let prefix = format!("{database}/");
-    let listed = listed.into_iter();
-    listed.filter_map(|object| Some((object.name.strip_prefix(&prefix)?.to_owned(), object.size))).collect()
-}
-
-/// The segments, and the origins of their lineages. Those that are `known` are not read again. Origins that cannot be
-/// read are left out; the order of those lineages then follows from when they began.
-pub(crate) async fn list_all(
-    destination: &dyn Destination,
-    database: &DatabaseName,
-    known: &Origins,
-) -> Result<(Vec<(ObjectName, u64)>, Origins), DestinationError> {
-    let (mut segments, mut lineages, mut handovers) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
-    for (name, size) in list_names(destination, database).await? {
-        if let Ok(name) = name.parse::<ObjectName>() {
-            segments.push((name, size));
-        } else {
-            lineages.extend(lineage_of_origin(&name));
-            handovers.extend(name.parse::<Handover>());
-        }
-    }
-    // The last of each lineage remains.
-    let handovers: &BTreeMap<Lineage, Handover> = &handovers.into_iter().map(|it| (it.lineage, it)).collect();
-    let read = |lineage| async move {
-        let mut origin = match known.get(&lineage) {
-            Some(origin) => origin.clone(),
-            None => origin_of(destination, database, lineage).await?,
-        };
-        if let Some(last) = handovers.get(&lineage).filter(|last| last.epoch.0 != origin.handover_epoch)
-            && let Some(label) = label_of_handover(destination, database, *last).await
-        {
-            (origin.handover_epoch, origin.handover_label) = (last.epoch.0, label);
-        }
-        Some((lineage, origin))
-    };
-    // All of them, however many there are: a restore has to know which lineage continues which.
-    let read: Vec<_> = stream::iter(lineages).map(read).buffer_unordered(ORIGINS_AT_ONCE).collect().await;
-    let mut origins: Origins = read.into_iter().flatten().collect();
-    find_parents(&mut origins, &segments);
-    let mut ends = BTreeMap::new();
-    for (name, _) in &segments {
-        let end = ends.entry(name.lineage).or_insert(name.last);
-        *end = name.last.max(*end);
-    }
-    bridge_gaps(&mut origins, &ends.keys().copied().collect(), &handovers.keys().copied().collect());
-    find_survivors(&mut origins, &ends);
-    Ok((segments, origins))
-}
-
-/// The label of the agent that `handover` leads to, safe to show in a terminal; `None` if it cannot be read.
-pub(crate) async fn label_of_handover(
-    destination: &dyn Destination,
-    database: &DatabaseName,
-    handover: Handover,
-) -> Option<String> {
-    let label = destination.read(&format!("{database}/{handover}"), 0, MAX_LABEL_BYTES as u64).await.ok()?;
-    Some(String::from_utf8_lossy(&label).replace(char::is_control, " "))
-}
-
-/// The origin of a lineage; `None` if it cannot be read.
-pub async fn origin_of(destination: &dyn Destination, database: &DatabaseName, lineage: Lineage) -> Option<v1::Origin> {
-    let name = format!("{database}/{}", origin_name(lineage));
-    let mut attempt = 1;
-    loop {
-        match destination.read(&name, 0, MAX_ORIGIN_BYTES).await {
-            Ok(content) => return v1::Origin::decode(content).ok(),
-            Err(DestinationError::Unavailable { .. }) if attempt < ORIGIN_ATTEMPTS => {
-                time::sleep(ORIGIN_PAUSE * attempt).await;
-                attempt += 1;
-            }
-            Err(_) => return None,
-        }
+    /// One of its segments, to be read from here.
+    pub(crate) fn object(&self, segment: &Listed<ObjectName>) -> SourceObject {
+        SourceObject::listed(&self.origin, segment.name, segment.size)
     }
 }
 
@@ -165,26 +56,15 @@ impl RestoreSource for DestinationSource {
     }
 
     fn list(&self, _breadth: SearchScope) -> BoxFuture<'_, Result<Listing, SourceError>> {
-        async move { self.listing().await.map_err(|error| self.unusable(&error)) }.boxed()
+        async move {
+            let backup = Backup::read(&*self.destination, &self.database).await;
+            Ok(self.listing(&backup.map_err(|error| self.unusable(&error))?))
+        }
+        .boxed()
     }
 
     fn list_after(&self, reached: Position) -> BoxFuture<'_, Result<Listing, SourceError>> {
-        async move {
-            let is_recent = self.all_listed.lock().is_some_and(|at| at.elapsed() < ALL_LISTED_EVERY);
-            if !is_recent || self.destination.is_listing_free() {
-                let listing = self.list(SearchScope::Narrow).await?;
-                *self.all_listed.lock() = Some(Instant::now());
-                return Ok(listing);
-            }
-            let next = log_prefix(reached.lineage, reached.txid.next());
-            let listed = self.destination.list(&format!("{}/{next}", self.database)).await;
-            let listed = listed.map_err(|error| self.unusable(&error))?;
-            let segments = below(&self.database, listed).into_iter();
-            let objects =
-                segments.filter_map(|(name, size)| Some(SourceObject::listed(&self.origin, name.parse().ok()?, size)));
-            Ok(Listing { objects: objects.collect(), ..Listing::default() })
-        }
-        .boxed()
+        async move { self.follow(reached).await.map_err(|error| self.unusable(&error)) }.boxed()
     }
 
     fn read(&self, object: &SourceObject) -> ByteStream {
@@ -203,15 +83,35 @@ impl RestoreSource for DestinationSource {
 }
 
 impl DestinationSource {
-    /// What [`RestoreSource::list`] returns, but with the destination's own errors.
-    pub(crate) async fn listing(&self) -> Result<Listing, DestinationError> {
-        let known = self.origins.lock().clone();
-        let (segments, origins) = list_all(self.destination.as_ref(), &self.database, &known).await?;
-        self.origins.lock().clone_from(&origins);
-        let objects = segments.into_iter().map(|(name, size)| SourceObject::listed(&self.origin, name, size));
-        let numbered = origins.iter().filter(|(_, origin)| origin.record > 0);
-        let records = vec![numbered.map(|(lineage, origin)| (*lineage, origin.record)).collect()];
-        Ok(Listing { objects: objects.collect(), origins, records, ..Listing::default() })
+    fn listing(&self, backup: &Backup) -> Listing {
+        let key = self.destination.name_key(&self.database).map(|key| key.0.into());
+        Listing { key, ..Listing::of(backup, |segment| self.object(segment)) }
+    }
+
+    /// What follows `reached`.
+    async fn follow(&self, reached: Position) -> Result<Listing, DestinationError> {
+        let (destination, database) = (&*self.destination, &self.database);
+        let known = self.all_listed.lock().clone();
+        if let Some((_, known)) =
+            known.filter(|(at, _)| at.elapsed() < ALL_LISTED_EVERY && !destination.is_listing_free())
+            && let Some(highest) = &known.highest
+        {
+            let listed = destination.list(&format!("{database}/{}", log_prefix(reached.txid.next()))).await?;
+            let mut next = Backup::of(database, &listed);
+            // A generation may begin with a snapshot, and that has another prefix.
+            let has_begun = known
+                .timeline
+                .spans()
+                .last()
+                .is_some_and(|span| known.segments.iter().any(|it| it.name.start == span.start));
+            if has_begun && !(Records { destination, database }).has_after(highest.number).await? {
+                next.timeline = known.timeline.clone();
+                return Ok(self.listing(&next));
+            }
+        }
+        let backup = Arc::new(Backup::read(destination, database).await?);
+        *self.all_listed.lock() = Some((Instant::now(), Arc::clone(&backup)));
+        Ok(self.listing(&backup))
     }
 
     fn unusable(&self, error: &DestinationError) -> SourceError {
@@ -242,31 +142,40 @@ impl DestinationSource {
 
 #[cfg(test)]
 mod tests {
-    use seawall_destination::FileDestination;
-    use testkit::history::History;
+    use seawall_proto::object_name::Level::{Log, Snapshot};
 
-    use super::super::fork::competing_lineages;
-    use super::super::options::When;
     use super::*;
+    use crate::backup::testing::{Store, ancestry, generation, name};
 
-    /// Each deploy to an empty disk begins a lineage, and none of them is ever deleted.
+    /// A follower that has seen txid 40 of generation 10, which has started with record 2.
+    async fn following() -> (Arc<Store>, DestinationSource, Position) {
+        let store = Store::new();
+        let first = name(Log, 1, 40, store.start(generation(10)).await);
+        store.put(first).await;
+        let source = DestinationSource::new(Arc::clone(&store) as _, store.database.clone());
+        source.list_after(first.position()).await.unwrap();
+        store.listed.lock().clear();
+        (store, source, first.position())
+    }
+
     #[tokio::test]
-    async fn many_lineages_that_continue_one_another_are_no_fork() {
-        seawall_host::real::install();
-        let directory = tempfile::tempdir().unwrap();
-        let destination: Arc<dyn Destination> = Arc::new(FileDestination::new(directory.path()));
-        let mut parent = None;
-        for number in 1..=120 {
-            let lineage = Lineage::new(1_800_000_000_000 + number, 0);
-            let history = History { lineage: lineage.0, ..History::random(2, 1) };
-            let (name, bytes) = history.log(1, 2);
-            destination.create(&format!("app/{name}"), vec![bytes]).await.unwrap();
-            let origin = v1::Origin { parent, ..v1::Origin::default() }.encode_to_vec();
-            destination.create(&format!("app/{}", origin_name(lineage)), vec![origin.into()]).await.unwrap();
-            parent = Some(v1::State { lineage: lineage.0, txid: 2, ..v1::State::default() });
-        }
-        let source = DestinationSource::new(destination, "app".parse().unwrap());
-        let listing = source.list(SearchScope::Narrow).await.unwrap();
-        assert!(competing_lineages(&source, &listing, When::Newest).await.is_empty());
+    async fn a_follower_lists_only_what_may_come_next() {
+        let (store, source, reached) = following().await;
+        assert_eq!(source.list_after(reached).await.unwrap().newest, None);
+        store.put(name(Log, 41, 42, 2)).await;
+        assert_eq!(source.list_after(reached).await.unwrap().newest.unwrap().ancestry, ancestry(&[(10, 42)]));
+        assert_eq!(*store.listed.lock(), ["app/@0/0000000000000029-"; 2]);
+    }
+
+    #[tokio::test]
+    async fn a_follower_notices_a_deploy_at_once_even_if_that_begins_with_a_snapshot() {
+        let (store, source, reached) = following().await;
+        let start = store.start(generation(20)).await;
+        store.put(name(Log, 41, 45, 2)).await;
+        let listing = source.list_after(reached).await.unwrap();
+        assert_eq!((listing.newest_txid(), listing.left_behind.len()), (reached.txid, 1));
+        store.put(name(Snapshot, 1, 41, start)).await;
+        let newest = source.list_after(reached).await.unwrap().newest.unwrap();
+        assert_eq!(newest.ancestry, ancestry(&[(10, 40), (20, 41)]));
     }
 }

@@ -1,7 +1,8 @@
 //! Why a restore failed.
 
+use seawall_history::GenerationId;
 use seawall_host::time::UnixMillis;
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Position, Txid};
 
 use super::plan::PlanError;
 use super::source::SourceError;
@@ -57,18 +58,13 @@ pub enum RestoreError {
         /// What was found damaged or unreadable on the way.
         damage: Vec<String>,
     },
-    /// Several lineages continued at the same time.
-    #[error(
-        "{origin} has several lineages of this database, and none is clearly the newest. Choose one with --lineage:{}",
-        list(lineages)
-    )]
-    Forked {
+    /// The source has nothing of the requested generation.
+    #[error("{origin} has nothing of generation {generation}: `seawall history` lists those that it has")]
+    NoGeneration {
         /// The source.
         origin: String,
-        /// The lineages, described for people.
-        lineages: Vec<String>,
-        /// The one that began last.
-        newest: Lineage,
+        /// The generation.
+        generation: GenerationId,
     },
     /// Everything is newer than the requested time.
     #[error("nothing that old can be restored{}", oldest(*.0))]
@@ -124,7 +120,7 @@ impl RestoreError {
             | Self::Target(_)
             | Self::Interrupted => true,
             Self::Empty(_)
-            | Self::Forked { .. }
+            | Self::NoGeneration { .. }
             | Self::TooEarly(_)
             | Self::WrongState { .. }
             | Self::DiskLies(_)

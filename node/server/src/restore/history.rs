@@ -1,18 +1,17 @@
 //! What a source can restore: which states, from which times, from which objects, and what is missing between them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use seawall_history::{GenerationId, State};
 use seawall_host::time::UnixMillis;
 use seawall_proto::object_name::Level;
-use seawall_proto::position::{Lineage, Position, Txid};
-use seawall_proto::v1;
+use seawall_proto::position::Txid;
 
-use super::chains::Chains;
 use super::error::RestoreError;
-use super::plan::{Reach, borrowed, is_snapshot, keeps_transactions};
-use super::source::{Listing, RestoreSource, SearchScope, SourceObject};
+use super::plan::{Reach, is_snapshot, keeps_transactions, reachable};
+use super::source::{GenerationSummary, Listing, RestoreSource, SearchScope, SourceObject};
 use super::times;
 
 /// States that can be restored, with nothing lost between them.
@@ -61,30 +60,32 @@ pub struct LevelTotal {
     pub bytes: u64,
 }
 
-/// One lineage of a database, as a source has it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LineageHistory {
-    /// Its id.
-    pub lineage: Lineage,
-    /// Where it comes from, if that is known.
-    pub origin: Option<v1::Origin>,
-    /// The lineage whose objects it needs, because it, or a lineage that builds on it, has no snapshot yet.
-    pub needs: Option<Lineage>,
+/// Transactions that a generation has uploaded after the next one had taken over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeftBehind {
+    /// The generation.
+    pub generation: GenerationId,
+    /// The first of them.
+    pub first: Txid,
+    /// The last of them.
+    pub last: Txid,
+}
+
+/// What a source can restore of a database.
+#[derive(Clone, Debug, Default)]
+pub struct History {
+    /// The newest state; `None` if the source has nothing.
+    pub newest: Option<State>,
     /// What can be restored, ascending.
     pub runs: Vec<TimedRun>,
     /// What is lost between the runs, ascending.
     pub gaps: Vec<Gap>,
     /// Its objects, by place and level.
     pub levels: Vec<LevelTotal>,
-}
-
-/// What a source can restore of a database.
-#[derive(Clone, Debug, Default)]
-pub struct History {
-    /// Every lineage, each after the one that it continues; empty if the source has nothing.
-    pub lineages: Vec<LineageHistory>,
-    /// The newest state, where the source knows it.
-    pub head: Option<Position>,
+    /// The generations that destinations name, oldest first.
+    pub generations: Vec<GenerationSummary>,
+    /// What is not part of the history, but can be restored by its generation.
+    pub left_behind: Vec<LeftBehind>,
     /// What could not be read.
     pub warnings: Vec<String>,
 }
@@ -105,42 +106,42 @@ async fn list(source: &dyn RestoreSource) -> Result<History, RestoreError> {
 
 /// Like [`history`], but from a `listing` of `source`.
 pub(super) async fn history_of(source: &dyn RestoreSource, listing: Listing) -> History {
-    let (objects, lineages) = (&listing.objects, listing.lineages());
-    let mut history = History { head: listing.head, warnings: listing.warnings, ..History::default() };
-    let (chains, borrowed) = (Chains::new(objects, |_| true), borrowed(objects, |_| true));
-    for lineage in lineages {
-        let (runs, gaps) = runs(objects, chains.reachable(lineage));
-        let mut timed = Vec::new();
-        for run in runs {
-            let mut time = [None, None];
-            for (slot, (txid, object)) in time.iter_mut().zip([(run.first, run.objects.0), (run.last, run.objects.1)]) {
-                match times::of_state(source, &objects[object], txid).await {
-                    Ok(found) => *slot = Some(found),
-                    Err(error) => history.warnings.push(error.to_string()),
-                }
+    let left_behind = left_behind(&listing);
+    let Listing { objects, newest, generations, warnings, .. } = listing;
+    let (runs, gaps) = runs(&objects, reachable(&objects, &|_| true));
+    let mut history =
+        History { newest, runs: Vec::new(), gaps, levels: totals(&objects), generations, left_behind, warnings };
+    for run in runs {
+        let mut time = [None, None];
+        for (slot, (txid, object)) in time.iter_mut().zip([(run.first, run.objects.0), (run.last, run.objects.1)]) {
+            match times::of_state(source, &objects[object], txid).await {
+                Ok(found) => *slot = Some(found),
+                Err(error) => history.warnings.push(error.to_string()),
             }
-            timed.push(TimedRun { run, from: time[0], to: time[1] });
         }
-        let origin = listing.origins.get(&lineage).cloned();
-        let (needs, levels) = (needs(objects, &borrowed, lineage), totals(objects, lineage));
-        history.lineages.push(LineageHistory { lineage, origin, needs, runs: timed, gaps, levels });
+        history.runs.push(TimedRun { run, from: time[0], to: time[1] });
     }
     history
 }
 
-/// The lineage that `lineage` cannot do without. After its first snapshot, that only matters if its first object is among
-/// those that others have `borrowed`.
-fn needs(objects: &[SourceObject], borrowed: &BTreeSet<usize>, lineage: Lineage) -> Option<Lineage> {
-    let own = || objects.iter().enumerate().filter(|(_, object)| object.name.lineage == lineage);
-    let has_snapshot = own().any(|(_, object)| is_snapshot(object));
-    let mut needed = own().filter(|(index, _)| !has_snapshot || borrowed.contains(index));
-    needed.find_map(|(_, object)| object.name.base).map(|(lineage, _)| lineage)
+/// What each generation has left behind.
+fn left_behind(listing: &Listing) -> Vec<LeftBehind> {
+    let mut all: BTreeMap<GenerationId, LeftBehind> = BTreeMap::new();
+    for (generation, SourceObject { name, .. }) in &listing.left_behind {
+        let kept = listing.generations.iter().find(|it| it.id == *generation).map_or(Txid::NONE, |it| it.last);
+        let first = if name.level == Level::Log { name.first.max(kept.next()) } else { name.last };
+        let known = all.entry(*generation).or_insert(LeftBehind { generation: *generation, first, last: name.last });
+        (known.first, known.last) = (known.first.min(first), known.last.max(name.last));
+    }
+    let mut all: Vec<LeftBehind> = all.into_values().collect();
+    all.sort_by_key(|it| it.first);
+    all
 }
 
-/// The objects of `lineage`, summed up.
-fn totals(objects: &[SourceObject], lineage: Lineage) -> Vec<LevelTotal> {
+/// The objects, summed up.
+fn totals(objects: &[SourceObject]) -> Vec<LevelTotal> {
     let mut totals: BTreeMap<(Arc<str>, Level), (u64, u64)> = BTreeMap::new();
-    for object in objects.iter().filter(|object| object.name.lineage == lineage) {
+    for object in objects {
         let (count, bytes) = totals.entry((Arc::clone(&object.origin), object.name.level)).or_default();
         (*count, *bytes) = (*count + 1, bytes.saturating_add(object.size));
     }
@@ -148,7 +149,7 @@ fn totals(objects: &[SourceObject], lineage: Lineage) -> Vec<LevelTotal> {
     totals.into_iter().map(total).collect()
 }
 
-/// The states of a lineage that can be restored, which are in `reaches`, and what is lost between them.
+/// The states that can be restored, which are in `reaches`, and what is lost between them.
 fn runs(objects: &[SourceObject], reaches: Vec<Reach>) -> (Vec<Run>, Vec<Gap>) {
     // Where merged objects end, and how far back the longest of each reaches.
     let mut bridges: BTreeMap<Txid, Txid> = BTreeMap::new();

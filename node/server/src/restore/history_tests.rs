@@ -5,17 +5,8 @@ use seawall_proto::object_name::ObjectName;
 use super::super::plan::{Goal, plan, reachable};
 use super::*;
 
-const LINEAGE: Lineage = Lineage(1);
-
 fn object(level: Level, first: u64, last: u64) -> SourceObject {
-    let name = ObjectName {
-        lineage: LINEAGE,
-        level,
-        first: Txid(first),
-        last: Txid(last),
-        checksum_after: Checksum(last),
-        base: None,
-    };
+    let name = ObjectName { level, first: Txid(first), last: Txid(last), checksum_after: Checksum(last), start: 2 };
     SourceObject { origin: Arc::from("here"), route: 0, name, size: 200, commit_time_ms: None }
 }
 
@@ -23,7 +14,7 @@ fn object(level: Level, first: u64, last: u64) -> SourceObject {
 type Shown = (Vec<(u64, u64, u64)>, Vec<(u64, u64)>);
 
 fn shown(objects: &[SourceObject]) -> Shown {
-    let (runs, gaps) = runs(objects, reachable(objects, &|_| true, LINEAGE));
+    let (runs, gaps) = runs(objects, reachable(objects, &|_| true));
     let runs = runs.iter().map(|run| (run.first.0, run.last.0, run.states));
     (runs.collect(), gaps.iter().map(|gap| (gap.first.0, gap.last.0)).collect())
 }
@@ -62,18 +53,14 @@ fn what_nothing_leads_to_is_not_listed() {
 }
 
 #[test]
-fn a_lineage_with_a_snapshot_still_needs_its_base_if_another_builds_on_an_earlier_state() {
-    let of = |lineage, base: Option<(u64, u64)>, mut object: SourceObject| {
-        (object.name.lineage, object.name.base) =
-            (Lineage(lineage), base.map(|(other, txid)| (Lineage(other), Txid(txid))));
-        object
+fn what_is_left_behind_begins_after_the_last_txid_that_the_history_has_of_its_generation() {
+    let generation = GenerationId(7);
+    let listing = Listing {
+        left_behind: [object(Level::Log, 38, 42), object(Level::Snapshot, 1, 45)].map(|it| (generation, it)).into(),
+        generations: vec![GenerationSummary { id: generation, last: Txid(40), holder: String::new() }],
+        ..Listing::default()
     };
-    let first = || object(Level::Log, 1, 1);
-    let mut objects = vec![first(), of(2, Some((1, 1)), first()), of(2, None, object(Level::Snapshot, 1, 5))];
-    let needed = |objects: &[SourceObject]| needs(objects, &borrowed(objects, |_| true), Lineage(2));
-    assert_eq!(needed(&objects), None);
-    objects.push(of(3, Some((2, 1)), first()));
-    assert_eq!(needed(&objects), Some(Lineage(1)));
+    assert_eq!(left_behind(&listing), [LeftBehind { generation, first: Txid(41), last: Txid(45) }]);
 }
 
 fn any_object() -> impl Strategy<Value = SourceObject> {
@@ -90,8 +77,8 @@ proptest! {
     /// the states of runs are as many as have plans.
     #[test]
     fn runs_are_what_can_be_planned(objects in prop::collection::vec(any_object(), 0..12)) {
-        let (runs, gaps) = runs(&objects, reachable(&objects, &|_| true, LINEAGE));
-        let can = |txid: u64| plan(&objects, |_| true, LINEAGE, None, Goal::Exactly(Txid(txid))).is_ok();
+        let (runs, gaps) = runs(&objects, reachable(&objects, &|_| true));
+        let can = |txid: u64| plan(&objects, |_| true, None, Goal::Exactly(Txid(txid))).is_ok();
         let mut states = 0;
         for txid in 1..=60 {
             let inside = runs.iter().find(|run| (run.first.0..=run.last.0).contains(&txid));

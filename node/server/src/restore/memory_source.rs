@@ -6,16 +6,18 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
+use seawall_history::{Place, State};
 use seawall_proto::object_name::ObjectName;
 use seawall_proto::position::Position;
 
 use super::source::{ByteStream, Listing, PartRead, RestoreSource, SearchScope, SourceError, SourceObject};
+use crate::backup::{Listed, testing};
 
 const ORIGIN: &str = "memory";
 /// The length of the pieces of a stream, in bytes. They end in the middle of pages.
 const PIECE_BYTES: usize = 700;
 
-/// Objects in memory, and what goes wrong with them.
+/// Objects in memory, and what goes wrong with them. There are no records, so each start stands for a generation.
 #[derive(Clone, Default)]
 pub(super) struct MemorySource {
     /// Objects that every listing finds.
@@ -83,7 +85,15 @@ impl RestoreSource for MemorySource {
 
     fn list(&self, scope: SearchScope) -> BoxFuture<'_, Result<Listing, SourceError>> {
         let head = self.wide_head.filter(|_| scope == SearchScope::Wide).or(self.head);
-        async move { Ok(Listing { objects: self.listed(scope), head, ..Listing::default() }) }.boxed()
+        let mut objects = self.listed(scope);
+        let backup = testing::backup(objects.iter().map(|it| Listed { name: it.name, size: it.size, modified: None }));
+        let listing = Listing::of(&backup, |it| SourceObject::listed(&Arc::from(ORIGIN), it.name, it.size));
+        objects.retain(|it| backup.timeline.place(&it.name) == Place::History);
+        let newest = head.zip(listing.newest.as_ref()).map(|(head, listed)| State {
+            ancestry: listed.ancestry.until(listed.generation(), head.txid),
+            checksum: Some(head.checksum),
+        });
+        async move { Ok(Listing { objects, head, newest: newest.or(listing.newest), ..listing }) }.boxed()
     }
 
     fn read(&self, object: &SourceObject) -> ByteStream {

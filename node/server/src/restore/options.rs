@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use seawall_destination::IntegrityCheck;
+use seawall_history::GenerationId;
 use seawall_host::time::UnixMillis;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::Txid;
 
 use super::read_ahead::ReadLimits;
 
@@ -37,8 +38,8 @@ pub struct RestoreOptions {
     pub output: PathBuf,
     /// The state to restore.
     pub when: When,
-    /// The lineage to restore. `None` means the newest one, or with a time the newest one that reaches back to it.
-    pub lineage: Option<Lineage>,
+    /// Lets the history end with the last state of this generation, even if that was left behind.
+    pub generation: Option<GenerationId>,
     /// Replace an existing file.
     pub force: bool,
     /// Let SQLite check the result.
@@ -64,7 +65,7 @@ impl RestoreOptions {
         Self {
             output: output.into(),
             when: When::Newest,
-            lineage: None,
+            generation: None,
             force: false,
             integrity_check: IntegrityCheck::None,
             if_db_not_exists: false,

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use seawall_history::Note;
 use seawall_host::time::UnixMillis;
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Position, Txid};
 
 use super::source::SourceObject;
 
@@ -44,6 +45,8 @@ pub struct Estimate {
 pub struct Restored {
     /// The exact state.
     pub position: Position,
+    /// What the file says about itself, if its file system has attributes.
+    pub note: Note,
     /// Commit time of its last transaction.
     pub time: UnixMillis,
     /// The file's size in bytes.
@@ -61,8 +64,6 @@ pub enum Outcome {
     Restored(Restored),
     /// A dry run: what would be read.
     Planned {
-        /// The lineage.
-        lineage: Lineage,
         /// The state.
         txid: Txid,
         /// The objects in order.

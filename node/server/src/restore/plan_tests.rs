@@ -1,4 +1,4 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proptest::prelude::*;
@@ -8,19 +8,12 @@ use seawall_proto::object_name::ObjectName;
 use super::*;
 
 fn object(level: Level, first: u64, last: u64) -> SourceObject {
-    let name = ObjectName {
-        lineage: Lineage(1),
-        level,
-        first: Txid(first),
-        last: Txid(last),
-        checksum_after: Checksum(last),
-        base: None,
-    };
+    let name = ObjectName { level, first: Txid(first), last: Txid(last), checksum_after: Checksum(last), start: 2 };
     SourceObject { origin: Arc::from("here"), route: 0, name, size: last - first + 1, commit_time_ms: None }
 }
 
 fn steps(objects: &[SourceObject], goal: Goal) -> Vec<(usize, u64, u64)> {
-    let plan = plan(objects, |_| true, Lineage(1), None, goal).unwrap();
+    let plan = plan(objects, |_| true, None, goal).unwrap();
     plan.steps.iter().map(|step| (step.object, step.from.0, step.until.0)).collect()
 }
 
@@ -60,72 +53,23 @@ fn leaves_a_run_early_where_only_a_merged_object_goes_on() {
 #[test]
 fn goes_on_from_a_state_that_is_there() {
     let objects = [object(Level::Snapshot, 1, 9), object(Level::Log, 4, 7), object(Level::Log, 6, 8)];
-    let found = plan(&objects, |_| true, Lineage(1), Some(Txid(5)), Goal::Exactly(Txid(8))).unwrap();
+    let found = plan(&objects, |_| true, Some(Txid(5)), Goal::Exactly(Txid(8))).unwrap();
     assert_eq!(found.steps, [Step { object: 2, from: Txid(5), until: Txid(8) }]);
-    let there = plan(&objects, |_| true, Lineage(1), Some(Txid(8)), Goal::Exactly(Txid(8))).unwrap();
+    let there = plan(&objects, |_| true, Some(Txid(8)), Goal::Exactly(Txid(8))).unwrap();
     assert_eq!(there.steps, []);
-    assert!(plan(&objects, |index| index == 0, Lineage(1), Some(Txid(5)), Goal::Exactly(Txid(8))).is_err());
+    assert!(plan(&objects, |index| index == 0, Some(Txid(5)), Goal::Exactly(Txid(8))).is_err());
 }
 
 #[test]
 fn names_the_nearest_states_when_there_is_no_chain() {
     let objects = [object(Level::Log, 1, 4), object(Level::One, 5, 9), object(Level::Log, 12, 14)];
-    let error = plan(&objects, |_| true, Lineage(1), None, Goal::Exactly(Txid(7))).unwrap_err();
-    let expected =
-        PlanError::Unreachable { target: Txid(7), lineage: Lineage(1), below: Some(Txid(4)), above: Some(Txid(9)) };
+    let error = plan(&objects, |_| true, None, Goal::Exactly(Txid(7))).unwrap_err();
+    let expected = PlanError::Unreachable { target: Txid(7), below: Some(Txid(4)), above: Some(Txid(9)) };
     assert_eq!(error, expected);
-    let nothing = plan(&objects, |_| true, Lineage(2), None, Goal::Newest).unwrap_err();
-    assert_eq!(nothing, PlanError::Nothing { lineage: Lineage(2), lineages: vec![Lineage(1)] });
-    let no_start = plan(&objects, |index| index == 2, Lineage(1), None, Goal::Newest).unwrap_err();
-    assert_eq!(no_start, PlanError::NoStart(Lineage(1)));
-}
-
-/// An object of another lineage, which may continue a state of a third one.
-fn object_of(lineage: u64, base: Option<(u64, u64)>, first: u64, last: u64) -> SourceObject {
-    let mut object = object(Level::Log, first, last);
-    object.name.lineage = Lineage(lineage);
-    object.name.base = base.map(|(lineage, txid)| (Lineage(lineage), Txid(txid)));
-    object
-}
-
-/// The steps to the newest state of `lineage`, with the last txid of each.
-fn steps_to_newest(objects: &[SourceObject], lineage: u64, without: usize) -> Result<Vec<(usize, u64)>, PlanError> {
-    let plan = plan(objects, |index| index != without, Lineage(lineage), None, Goal::Newest)?;
-    Ok(plan.steps.iter().map(|step| (step.object, step.until.0)).collect())
-}
-
-#[test]
-fn a_lineage_that_continues_another_one_is_restored_from_its_beginning() {
-    const NONE: usize = usize::MAX;
-    let mut objects = vec![
-        object(Level::Snapshot, 1, 10),
-        object(Level::Log, 11, 20),
-        object_of(2, Some((1, 15)), 1, 1),
-        object_of(2, None, 2, 5),
-        object_of(3, Some((2, 4)), 1, 1),
-    ];
-    assert_eq!(steps_to_newest(&objects, 2, NONE), Ok(vec![(0, 10), (1, 15), (2, 1), (3, 5)]));
-    assert_eq!(steps_to_newest(&objects, 3, NONE), Ok(vec![(0, 10), (1, 15), (2, 1), (3, 4), (4, 1)]));
-    assert_eq!(steps_to_newest(&objects, 3, 1), Err(PlanError::NoStart(Lineage(3))));
-    assert!(reachable(&objects, &|index: usize| index != 0, Lineage(2)).is_empty());
-
-    let needed = |objects: &[SourceObject], lineage| borrowed(objects, |it| it == Lineage(lineage));
-    assert_eq!(needed(&objects, 2), BTreeSet::from([0, 1]));
-    assert_eq!(needed(&objects, 3), BTreeSet::from([0, 1, 2, 3]));
-    let mut snapshot = object(Level::Snapshot, 1, 4);
-    snapshot.name.lineage = Lineage(2);
-    objects.push(snapshot);
-    assert_eq!(needed(&objects, 2), BTreeSet::new(), "it has all pages itself");
-    assert_eq!(steps_to_newest(&objects, 2, NONE), Ok(vec![(5, 4), (3, 5)]));
-}
-
-#[test]
-fn names_that_form_a_circle_lead_nowhere() {
-    let mut objects = vec![object_of(1, Some((2, 1)), 1, 1), object_of(2, Some((1, 1)), 1, 1)];
-    assert_eq!(steps_to_newest(&objects, 1, usize::MAX), Err(PlanError::NoStart(Lineage(1))));
-    objects.push(object(Level::Log, 1, 1));
-    assert_eq!(steps_to_newest(&objects, 2, usize::MAX), Ok(vec![(2, 1), (1, 1)]));
-    assert_eq!(steps_to_newest(&objects, 1, usize::MAX).map(|steps| *steps.last().unwrap()), Ok((0, 1)));
+    let nothing = plan(&[], |_| true, None, Goal::Newest).unwrap_err();
+    assert_eq!(nothing, PlanError::Nothing);
+    let no_start = plan(&objects, |index| index == 2, None, Goal::Newest).unwrap_err();
+    assert_eq!(no_start, PlanError::NoStart);
 }
 
 fn objects() -> impl Strategy<Value = Vec<SourceObject>> {
@@ -170,7 +114,7 @@ proptest! {
     #[test]
     fn finds_what_a_naive_search_finds(objects in objects(), target in 1..22_u64) {
         let known = naive(&objects, target);
-        let found = plan(&objects, |_| true, Lineage(1), None, Goal::Exactly(Txid(target)));
+        let found = plan(&objects, |_| true, None, Goal::Exactly(Txid(target)));
         match (found, known.get(&target)) {
             (Ok(plan), Some(&(start, count))) => {
                 prop_assert_eq!(plan.steps.len(), count);
@@ -200,7 +144,7 @@ proptest! {
     #[test]
     fn reachable_states_are_those_of_a_naive_search(objects in objects()) {
         let known: BTreeSet<u64> = naive(&objects, u64::MAX).into_keys().filter(|txid| *txid > 0).collect();
-        let found: BTreeSet<u64> = reachable(&objects, &|_| true, Lineage(1))
+        let found: BTreeSet<u64> = reachable(&objects, &|_| true)
             .into_iter()
             .flat_map(|reach| reach.txids.start().0..=reach.txids.end().0)
             .collect();
@@ -211,7 +155,7 @@ proptest! {
 #[test]
 fn a_state_that_is_there_is_left_for_a_snapshot_only_where_that_pays() {
     let on = |objects: &[SourceObject]| {
-        let plan = plan_on(objects, |_| true, Lineage(1), Txid(20)).unwrap();
+        let plan = plan_on(objects, |_| true, Txid(20)).unwrap();
         plan.steps.iter().map(|step| (step.object, step.from.0, step.until.0)).collect::<Vec<_>>()
     };
     let log = object(Level::Log, 21, 30);
@@ -223,7 +167,7 @@ fn a_state_that_is_there_is_left_for_a_snapshot_only_where_that_pays() {
 
 #[test]
 fn a_merged_object_leads_on_from_a_state_that_it_passes() {
-    let on = |objects: &[SourceObject]| plan_on(objects, |_| true, Lineage(1), Txid(22)).unwrap().steps;
+    let on = |objects: &[SourceObject]| plan_on(objects, |_| true, Txid(22)).unwrap().steps;
     let first = Step { object: 2, from: Txid(22), until: Txid(25) };
     let mut objects = vec![object(Level::Snapshot, 1, 10), object(Level::Log, 11, 22), object(Level::One, 11, 25)];
     assert_eq!(on(&objects), [first], "single transactions have not got that far yet");
@@ -237,9 +181,8 @@ fn a_merged_object_leads_on_from_a_state_that_it_passes() {
 #[test]
 fn what_thousands_of_deploys_have_left_is_planned_at_once() {
     // Each continues the one before it, and lived too short for a snapshot.
-    let deploys = (2..3_000_u64).map(|lineage| object_of(lineage, Some((lineage - 1, 1)), 1, 1));
+    let deploys = (2..3_000).map(|txid| object(Level::One, txid, txid));
     let objects: Vec<SourceObject> = std::iter::once(object(Level::Log, 1, 1)).chain(deploys).collect();
-    let chains = Chains::new(&objects, |_| true);
-    assert!((1..3_000).all(|lineage| chains.reachable(Lineage(lineage)).len() == 1));
-    assert_eq!(borrowed(&objects, |lineage| lineage == Lineage(2_999)).len(), 2_998);
+    assert_eq!(reachable(&objects, &|_| true).len(), objects.len());
+    assert_eq!(steps(&objects, Goal::Newest).len(), objects.len());
 }

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::{Lineage, PageNumber, PageSize, Txid};
+use seawall_proto::position::{PageNumber, PageSize, Txid};
 use seawall_proto::segment::{SegmentEncoder, SegmentHeader, SegmentKind};
 
 use super::super::memory_source::MemorySource;
@@ -17,14 +17,13 @@ fn source(objects: Vec<Bytes>, streamed: bool) -> MemorySource {
 fn name(number: usize) -> ObjectName {
     let txid = Txid(number as u64 + 1);
     let checksum_after = Checksum::EMPTY;
-    ObjectName { lineage: Lineage(1), level: Level::Log, first: txid, last: txid, checksum_after, base: None }
+    ObjectName { level: Level::Log, first: txid, last: txid, checksum_after, start: 2 }
 }
 
 fn segment(number: usize, pages: u32) -> Bytes {
     let txid = name(number).first;
     let mut encoder = SegmentEncoder::new(SegmentHeader {
         page_size: PageSize::new(512).unwrap(),
-        lineage: Lineage(1),
         first: txid,
         last: txid,
         checksum_before: Checksum::EMPTY,

@@ -1,17 +1,17 @@
 //! A restore from beginning to end.
 
 use futures::future::{BoxFuture, Either, select};
+use seawall_history::Note;
 use seawall_host::time::Instant;
 use seawall_host::{disk, process};
-use seawall_proto::v1::FileNote;
 
 use super::assemble::Assembly;
 use super::checkpoint::Checkpoint;
 use super::error::RestoreError;
 use super::estimate::estimate;
-use super::file_note::{note_after, read_note, write_note};
+use super::file_note::{read_note, write_note};
 use super::follow::Notes;
-use super::options::{RestoreOptions, When};
+use super::options::RestoreOptions;
 use super::outcome::{Outcome, PlannedObject, Progress, Restored};
 use super::plan::Plan;
 use super::search::Search;
@@ -69,7 +69,7 @@ async fn carry_out(
         // A restore that fails later deletes the checkpoint.
         Checkpoint::refuse_newer(&target.state()).await.map_err(RestoreError::Disk)?;
     }
-    let mut assembly = Assembly::new(&mut search, &target, file, &plan);
+    let mut assembly = Assembly::new(&mut search, &target, file);
     let filled = {
         let work = std::pin::pin!(assembly.run(plan));
         let termination = std::pin::pin!(process::termination());
@@ -104,12 +104,10 @@ async fn carry_out(
     };
     match published {
         Ok(restored) => {
-            let is_settled = search.is_settled(restored.position);
-            let is_newest = options.when == When::Newest && options.lineage.is_none();
-            let note = note_after(replaced, restored.position, is_newest, is_settled);
-            let key = search.listing.origins.get(&restored.position.lineage).and_then(|origin| origin.key);
-            let _ = write_note(&options.output, FileNote { key: key.or(note.key), ..note }).await;
-            Ok(Outcome::Restored(Restored { duration: started.elapsed(), ..restored }))
+            let note = search.note(restored.position);
+            let note = Note { key: note.key.or(replaced.key), ..note };
+            let _ = write_note(&options.output, &note).await;
+            Ok(Outcome::Restored(Restored { note, duration: started.elapsed(), ..restored }))
         }
         Err(error) => {
             target.discard().await;
@@ -133,7 +131,7 @@ async fn show(search: &Search<'_>, plan: &Plan) -> Outcome {
             None
         }
     };
-    Outcome::Planned { lineage: plan.lineage, txid: plan.target, objects, estimate }
+    Outcome::Planned { txid: plan.target, objects, estimate }
 }
 
 #[cfg(test)]

@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proptest::prelude::*;
+use seawall_history::GenerationId;
 use seawall_host::time::UnixMillis;
 use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Position, Txid};
 use testkit::history::{EPOCH, History};
 
 use crate::restore::memory_source::MemorySource;
@@ -175,23 +176,30 @@ async fn the_newest_state_is_followed_when_the_source_moves_on_with_it() {
 }
 
 #[tokio::test]
-async fn a_time_crosses_lineages_and_a_txid_means_the_newest() {
+async fn a_time_crosses_generations_and_only_its_generation_restores_what_is_left_behind() {
     let old = History::random(6, 3);
-    let mut new = History::random(9, 4);
-    new.lineage = 2;
-    for state in &mut new.states {
-        state.time += 100_000;
+    let mut new = old.continued(5, 4);
+    for txid in 5..=9 {
+        new.commit(&[1], old.states[4].page_count, 77);
+        new.states[txid].time += 100_000;
     }
-    let source = MemorySource::of([old.log(1, 6), new.log(1, 9)]);
-    for (millis, expected) in [(6_500, old.position(6)), (100_500, old.position(6)), (101_000, new.position(1))] {
+    let source = MemorySource::of([old.log(1, 4), old.log(5, 6), new.log(5, 9)]);
+    for (millis, expected) in [(6_500, old.position(4)), (104_500, old.position(4)), (105_000, new.position(5))] {
         let when = When::Time(UnixMillis(EPOCH + millis));
         let restored = Fixture::new().restored(&source, |options| options.when = when).await;
         assert_eq!(restored.position, expected);
     }
-    let newest = Fixture::new().restored(&source, |options| options.when = When::Txid(Txid(3))).await;
-    assert_eq!(newest.position, new.position(3));
-    let older = Fixture::new().restored(&source, |options| options.lineage = Some(Lineage(1))).await;
-    assert_eq!(older.position, old.position(6));
+    let by_txid = Fixture::new().restored(&source, |options| options.when = When::Txid(Txid(6))).await;
+    assert_eq!((by_txid.position, by_txid.note.chosen_over), (new.position(6), Some(GenerationId(5))));
+
+    let fixture = Fixture::new();
+    let newest = fixture.restored(&source, |_| {}).await;
+    assert_eq!((newest.position, newest.note.chosen_over), (new.position(9), None));
+    assert!(fixture.warned(&format!("--generation {}", GenerationId(2))));
+    let older = Fixture::new().restored(&source, |options| options.generation = Some(GenerationId(2))).await;
+    assert_eq!((older.position, older.note.chosen_over), (old.position(6), Some(GenerationId(5))));
+    let unknown = Fixture::new().run(&source, |options| options.generation = Some(GenerationId(3))).await;
+    assert!(matches!(unknown, Err(RestoreError::NoGeneration { .. })), "{unknown:?}");
 }
 
 #[tokio::test]

@@ -1,20 +1,19 @@
 //! What a restore knows about its source, and the plan that follows from that.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use seawall_history::{Ancestry, Note, State};
 use seawall_host::probe::mutant;
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Position, Txid, show_txids};
 
 use super::apply::ApplyError;
-use super::chains::Chains;
 use super::error::RestoreError;
 use super::options::{RestoreOptions, When};
 use super::outcome::Progress;
 use super::plan::{self, Goal, Plan, PlanError};
-use super::source::{Listing, RestoreSource, SearchScope, SourceError, SourceObject};
+use super::source::{GenerationSummary, Listing, RestoreSource, SearchScope, SourceError, SourceObject};
 use super::times::{self, Resolved};
-use super::{doubts, fork};
 
 /// How often to list a source that keeps changing.
 const MAX_LISTINGS: usize = 20;
@@ -33,10 +32,11 @@ pub(super) struct Search<'a> {
     damage: Vec<String>,
     warned: BTreeSet<String>,
     /// The state that was planned. Damaged objects must not change it any more.
-    fixed: Option<(Lineage, Txid)>,
-    /// Whether the previous writer was told at every destination that this one takes over; `None` before that was
-    /// tried.
-    taken_over: Option<bool>,
+    fixed: Option<Txid>,
+    /// Whether the previous writer was told that this one takes over.
+    has_taken_over: bool,
+    /// The newest state, if the options let the history end with another one.
+    passed_over: Option<State>,
     /// The first object of the last plan, if it [goes back](plan::Step::goes_back).
     goes_back: Option<usize>,
     /// What was restored so far does not lead on, because it belongs to a history that the cluster has lost.
@@ -57,7 +57,8 @@ impl<'a> Search<'a> {
             damage: Vec::new(),
             warned: BTreeSet::new(),
             fixed: None,
-            taken_over: None,
+            has_taken_over: false,
+            passed_over: None,
             goes_back: None,
             is_misled: false,
         }
@@ -75,45 +76,52 @@ impl<'a> Search<'a> {
                 format!("cannot tell whether there is anything to restore: {}", self.listing.unlisted.join("; "));
             return Err(SourceError::Unusable { origin: self.source.describe().to_owned(), cause }.into());
         }
-        self.refuse_forks().await?;
+        self.announce_left_behind();
         Ok(!self.listing.objects.is_empty())
     }
 
     /// Lists what the source has after the state `reached`, and plans from there, or from the beginning without one.
-    /// `None` if `reached` is the newest state.
-    pub(super) async fn begin_after(&mut self, reached: Option<Position>) -> Result<Option<Plan>, RestoreError> {
+    /// `ancestry` is that of `reached`, if it is known. `None` if there is no newer state.
+    pub(super) async fn begin_after(
+        &mut self,
+        reached: Option<Position>,
+        ancestry: Option<&Ancestry>,
+    ) -> Result<Option<Plan>, RestoreError> {
         let Some(reached) = reached else {
             if !self.begin().await? {
                 return Err(RestoreError::Empty(self.source.describe().to_owned()));
             }
             return self.plan(None).await.map(Some);
         };
-        self.listing = self.source.list_after(reached).await?;
-        self.pass_on_warnings();
-        if !self.listing.leads_beyond(reached, self.options.lineage) {
+        if self.options.generation.is_some() {
+            self.list(SearchScope::Narrow).await?;
+        } else {
+            self.listing = self.source.list_after(reached).await?;
+            self.pass_on_warnings();
+        }
+        let Some(newest) = &self.listing.newest else { return Ok(None) };
+        let is_same = (newest.txid(), newest.checksum) == (reached.txid, Some(reached.checksum));
+        // A source that lags behind has nothing new. Without an ancestry, txids have to tell.
+        let lags = ancestry.map_or(newest.txid() < reached.txid, |known| known.covers(&newest.ancestry));
+        if is_same || lags {
             return Ok(None);
         }
-        if self.listing.newest(self.options.when) != Some(reached.lineage) {
-            self.refuse_forks().await?;
-        }
-        self.plan(Some(reached)).await.map(Some)
+        let is_left_behind = ancestry.is_some_and(|known| !newest.ancestry.covers(known));
+        self.plan(Some(reached).filter(|_| !is_left_behind)).await.map(Some)
     }
 
-    /// Fails if the source has lineages that continued side by side, and the options do not name one.
-    async fn refuse_forks(&mut self) -> Result<(), RestoreError> {
-        // A source that knows the newest state also knows its lineage.
-        if self.options.lineage.is_some() || self.listing.head.is_some() || mutant("fork-passed-over") {
-            return Ok(());
+    /// Says what the generation before the last one has left behind. After the next start, that is no longer news.
+    fn announce_left_behind(&mut self) {
+        let Some(GenerationSummary { id, last, holder }) = self.listing.generations.iter().nth_back(1) else { return };
+        let own = self.listing.left_behind.iter().filter(|(generation, _)| generation == id);
+        if let Some(end) = own.map(|(_, object)| object.name.last).max().filter(|_| self.options.generation.is_none()) {
+            let by = if holder.is_empty() { String::new() } else { format!(" by {holder}") };
+            let txids = show_txids(last.next(), end);
+            self.warn_once(format!(
+                "left out, because another machine took over without these commits: {txids}{by} (--generation {id} \
+                 restores them)"
+            ));
         }
-        let lineages = fork::competing_lineages(self.source, &self.listing, self.options.when).await;
-        if let Some(newest) = self.listing.lineages_by(self.options.when).last().filter(|_| !lineages.is_empty()) {
-            let origin = self.source.describe().to_owned();
-            return Err(RestoreError::Forked { origin, lineages, newest: *newest });
-        }
-        for tail in fork::discarded_commits(&self.listing, self.options.when) {
-            self.warn_once(format!("left out, because another machine took over without these commits: {tail}"));
-        }
-        Ok(())
     }
 
     fn warn_once(&mut self, message: String) {
@@ -123,41 +131,32 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Warns if the database may have had another state at the wanted time than that of `plan`.
-    async fn warn_of_doubts(&mut self, plan: &Plan) {
-        let (When::Time(time), None, None) = (self.options.when, self.options.lineage, self.fixed) else { return };
-        for doubt in doubts::about_time(self.source, &self.listing, plan, time).await {
-            self.warn_once(doubt);
-        }
-    }
-
     /// Takes over from the previous writer, once everything else has been read, and then lists what the source has by
     /// now. False if that was done before, or if there is nobody to take over from.
     pub(super) async fn take_over(&mut self) -> Result<bool, RestoreError> {
-        if self.taken_over.is_some() || self.options.when != When::Newest {
-            return Ok(false);
-        }
-        self.taken_over = self.source.take_over().await;
-        if self.taken_over.is_none() {
+        let is_due = !std::mem::replace(&mut self.has_taken_over, true) && self.options.when == When::Newest;
+        if !is_due || !self.source.take_over().await || mutant("no-listing-after-the-take") {
             return Ok(false);
         }
         self.fixed = None;
         self.list(SearchScope::Narrow).await?;
-        self.refuse_forks().await?;
         Ok(true)
     }
 
-    /// Whether `reached` includes everything that was ever acknowledged. Whatever it lacks comes from a writer that
-    /// knows that another one has taken over.
-    pub(super) fn is_settled(&self, reached: Position) -> bool {
-        let is_last = self.listing.last_of(reached.lineage) == Some(reached.txid);
-        self.taken_over == Some(true) && self.options.lineage.is_none() && self.listing.unlisted.is_empty() && is_last
+    /// The note for a file to which `reached` was restored.
+    pub(super) fn note(&self, reached: Position) -> Note {
+        let last = self.listing.newest.clone().unwrap_or_default();
+        let state = State { ancestry: last.ancestry.cut(reached.txid), checksum: Some(reached.checksum) };
+        // The source may have moved on since the plan. That is no choice of an earlier state.
+        let newest =
+            self.passed_over.as_ref().unwrap_or(if self.options.when == When::Newest { &state } else { &last });
+        Note::restored(state.clone(), newest, self.listing.key)
     }
 
     /// Fails if the source says that another state than `reached` is the newest.
     pub(super) fn confirm(&self, reached: Position) -> Result<(), RestoreError> {
         match self.listing.head {
-            Some(head) if self.options.when == When::Newest && head.lineage == reached.lineage && head != reached => {
+            Some(head) if self.options.when == When::Newest && head != reached => {
                 Err(RestoreError::WrongState { reached, head })
             }
             _ => Ok(()),
@@ -168,8 +167,16 @@ impl<'a> Search<'a> {
         self.listings += 1;
         self.scope = scope;
         self.fresh = true;
+        // Only destinations have what was left behind.
+        let scope = if self.options.generation.is_some() { SearchScope::Wide } else { scope };
         self.listing = self.source.list(scope).await?;
         self.pass_on_warnings();
+        if let Some(generation) = self.options.generation.filter(|_| self.listing.newest.is_some()) {
+            self.passed_over.clone_from(&self.listing.newest);
+            if !self.listing.end_with(generation) {
+                return Err(RestoreError::NoGeneration { origin: self.source.describe().to_owned(), generation });
+            }
+        }
         Ok(())
     }
 
@@ -186,13 +193,14 @@ impl<'a> Search<'a> {
     }
 
     /// An object does not continue the state `reached`, but one with the checksum `before` and the same txid. If the
-    /// source has that, too, two copies of a machine have uploaded. From now on, this uses nothing that leads to
-    /// `reached`, and returns true.
+    /// source has that, too, two sources have passed that txid in different ways. From now on, this uses nothing that
+    /// leads to `reached`, and returns true.
     pub(super) fn turn_back(&mut self, reached: Position, before: Checksum) -> bool {
         let leading_to = |checksum: Checksum| {
-            let objects = self.listing.objects.iter().filter(move |SourceObject { name, .. }| {
-                (name.lineage, name.last, name.checksum_after) == (reached.lineage, reached.txid, checksum)
-            });
+            let objects =
+                self.listing.objects.iter().filter(move |SourceObject { name, .. }| {
+                    (name.last, name.checksum_after) == (reached.txid, checksum)
+                });
             let keys = objects.map(Self::key).filter(|key| !self.bad.contains(key));
             keys.collect::<Vec<_>>()
         };
@@ -223,7 +231,7 @@ impl<'a> Search<'a> {
                 self.progress.warn("what was restored so far does not lead to the newest state: starting over");
                 None
             }
-            error @ (ApplyError::Damaged { .. } | ApplyError::Skipped { .. }) => {
+            error @ ApplyError::Damaged { .. } => {
                 self.exclude(index, error.to_string());
                 None
             }
@@ -256,8 +264,7 @@ impl<'a> Search<'a> {
         loop {
             let error = match self.plan_once(proven).await {
                 Ok(plan) => {
-                    self.warn_of_doubts(&plan).await;
-                    self.fixed = Some((plan.lineage, plan.target));
+                    self.fixed = Some(plan.target);
                     let first = plan.steps.first().filter(|step| step.goes_back(&self.listing.objects));
                     self.goes_back = first.map(|step| step.object);
                     return Ok(plan);
@@ -276,27 +283,15 @@ impl<'a> Search<'a> {
     /// chain leads from there, or if it is longer than the whole `plan`.
     pub(super) fn plan_from(&self, reached: Position, plan: &Plan) -> Option<Plan> {
         let Listing { objects, head, .. } = &self.listing;
-        // The state may be one of an earlier lineage, which the plan leaves at some point.
-        let (end, later) = match plan.steps_after(reached.lineage, objects) {
-            Some(leaving) => leaving,
-            None if reached.lineage == plan.lineage => (plan.target, Default::default()),
-            None => return None,
-        };
-        if reached.txid > end {
+        if reached.txid > plan.target {
             return None;
         }
         let usable = |index: usize| !self.bad.contains(&Self::key(&objects[index]));
-        let mut rest = plan::plan(objects, usable, reached.lineage, Some(reached.txid), Goal::Exactly(end)).ok()?;
-        rest.steps.extend_from_slice(later);
-        (rest.lineage, rest.target) = (plan.lineage, plan.target);
+        let rest = plan::plan(objects, usable, Some(reached.txid), Goal::Exactly(plan.target)).ok()?;
         if rest.steps.is_empty() {
             // No object will confirm the state, so the source has to name it.
-            let named = |object: &SourceObject| {
-                let name = &object.name;
-                let position = Position { lineage: name.lineage, txid: name.last, checksum: name.checksum_after };
-                position == reached
-            };
-            return (*head == Some(reached) || objects.iter().any(named)).then_some(rest);
+            let is_named = *head == Some(reached) || objects.iter().any(|object| object.name.position() == reached);
+            return is_named.then_some(rest);
         }
         (rest.bytes(objects) <= plan.bytes(objects)).then_some(rest)
     }
@@ -305,21 +300,16 @@ impl<'a> Search<'a> {
         let origin = || self.source.describe().to_owned();
         let bad: Vec<bool> = self.listing.objects.iter().map(|object| self.bad.contains(&Self::key(object))).collect();
         let usable = |index: usize| !bad[index];
-        let objects = &self.listing.objects;
-        let newest = match self.listing.head {
-            Some(head) => head.lineage,
-            None => self.listing.newest(self.options.when).unwrap_or_default(),
-        };
-        let line = self.options.lineage.map_or_else(|| self.listing.line_of(newest), |wanted| vec![wanted]);
-        let (lineage, goal) = match (self.fixed, self.options.when) {
-            (Some((lineage, txid)), _) => (lineage, Goal::Exactly(txid)),
-            (None, When::Time(time)) => match times::resolve(self.source, objects, &usable, &line, time).await {
-                Ok(Resolved::At(lineage, txid)) => {
-                    if let Some(hidden) = hidden_after(objects, &usable, (lineage, txid), &line) {
+        let goal = match (self.fixed, self.options.when) {
+            (Some(txid), _) | (None, When::Txid(txid)) => Goal::Exactly(txid),
+            (None, When::Time(time)) => match times::resolve(self.source, &self.listing, &usable, time).await {
+                Ok(Resolved::At { txid, doubt }) => {
+                    if let Some(hidden) = hidden_after(&self.listing.objects, &usable, txid) {
                         let (origin, damage) = (origin(), self.damage.clone());
                         return Err(Attempt::Failed(RestoreError::TimeHidden { origin, txid, hidden, damage }));
                     }
-                    (lineage, Goal::Exactly(txid))
+                    doubt.filter(|doubt| self.warned.insert(doubt.clone())).inspect(|doubt| self.progress.warn(doubt));
+                    Goal::Exactly(txid)
                 }
                 Ok(Resolved::TooEarly(oldest)) => return Err(Attempt::Failed(RestoreError::TooEarly(oldest))),
                 Err((index, error)) => {
@@ -327,22 +317,23 @@ impl<'a> Search<'a> {
                     return Err(Attempt::Again);
                 }
             },
-            (None, when) => {
-                let lineage = self.options.lineage.unwrap_or(newest);
-                let head = self.listing.head.filter(|head| head.lineage == lineage);
-                match when {
-                    When::Txid(txid) => (lineage, Goal::Exactly(txid)),
-                    _ => (lineage, head.map_or(Goal::Newest, |head| Goal::Exactly(head.txid))),
+            (None, When::Newest) => {
+                let is_last = plan::last_of(&self.listing.objects) == Some(self.listing.newest_txid());
+                if is_last && self.listing.head.is_none() {
+                    Goal::Newest
+                } else {
+                    Goal::Exactly(self.listing.newest_txid())
                 }
             }
         };
-        let from = proven.filter(|proven| proven.lineage == lineage && !self.is_misled).map(|proven| proven.txid);
+        let objects = &self.listing.objects;
+        let from = proven.filter(|_| !self.is_misled).map(|proven| proven.txid);
         let planned = match from {
-            Some(from) if goal == Goal::Newest => plan::plan_on(objects, usable, lineage, from),
-            _ => plan::plan(objects, usable, lineage, from, goal),
+            Some(from) if goal == Goal::Newest => plan::plan_on(objects, usable, from),
+            _ => plan::plan(objects, usable, from, goal),
         };
         let planned = if from.is_some() && planned.is_err() && self.fresh && self.scope == SearchScope::Wide {
-            plan::plan(objects, usable, lineage, None, goal)
+            plan::plan(objects, usable, None, goal)
         } else {
             planned
         };
@@ -359,28 +350,18 @@ impl<'a> Search<'a> {
     }
 }
 
-/// An object of the lineages in `line` that may have the state after `state`, but that no restore can use: it is
-/// damaged, or what leads to it is lost. `None` if another one has that state.
-fn hidden_after(
-    objects: &[SourceObject],
-    usable: &impl Fn(usize) -> bool,
-    state: (Lineage, Txid),
-    line: &[Lineage],
-) -> Option<String> {
-    let (next, chains) = (state.1.next(), Chains::new(objects, usable));
-    if chains.reachable(state.0).iter().any(|reach| reach.txids.contains(&next)) {
+/// An object that may have the state after `txid`, but that no restore can use: it is damaged, or what leads to it is
+/// lost. `None` if another one has that state.
+fn hidden_after(objects: &[SourceObject], usable: &impl Fn(usize) -> bool, txid: Txid) -> Option<String> {
+    let reaches = plan::reachable(objects, usable);
+    if reaches.iter().any(|reach| reach.txids.contains(&txid.next())) {
         return None;
     }
-    let newest_of =
-        |lineage: &Lineage| (*lineage, chains.reachable(*lineage).iter().map(|reach| *reach.txids.end()).max());
-    let newest: BTreeMap<Lineage, Option<Txid>> = line.iter().map(newest_of).collect();
-    let hidden = objects.iter().enumerate().find(|(index, object)| {
-        let (lineage, last) = (object.name.lineage, object.name.last);
-        // Objects that nothing leads to, but that are older than the newest state, have expired.
-        let is_lost = |newest: &Option<Txid>| !usable(*index) || Some(last) > *newest;
-        (lineage, last) > state && newest.get(&lineage).is_some_and(is_lost)
-    });
-    hidden.map(|(_, object)| format!("{} from {}", object.name, object.origin))
+    let newest = reaches.iter().map(|reach| *reach.txids.end()).max();
+    // Objects that nothing leads to, but that are older than the newest state, have expired.
+    let is_lost =
+        |(index, it): &(usize, &SourceObject)| it.name.last > txid && (!usable(*index) || Some(it.name.last) > newest);
+    objects.iter().enumerate().find(is_lost).map(|(_, object)| format!("{} from {}", object.name, object.origin))
 }
 
 enum Attempt {

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::{self, BoxFuture};
 use futures::stream::BoxStream;
+use seawall_history::{GenerationId, Place, State};
 use seawall_proto::object_name::ObjectName;
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Position, Txid};
+use seawall_proto::v1::DatabaseKey;
 
-use super::ancestry::{Ancestry, Origins, RecordNumbers, line_of};
-use super::options::When;
 use super::plan;
+use crate::backup::{Backup, Listed};
 
 /// A segment that a source has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,12 +36,6 @@ impl SourceObject {
     }
 }
 
-/// The lineages of `objects`, ascending.
-pub(crate) fn lineages(objects: &[SourceObject]) -> Vec<Lineage> {
-    let lineages: BTreeSet<Lineage> = objects.iter().map(|object| object.name.lineage).collect();
-    lineages.into_iter().collect()
-}
-
 /// How far to look.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SearchScope {
@@ -50,19 +45,36 @@ pub enum SearchScope {
     Wide,
 }
 
+/// A generation that has uploaded to a destination.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GenerationSummary {
+    /// Its name.
+    pub id: GenerationId,
+    /// The last of its transactions that the history has.
+    pub last: Txid,
+    /// Host name and path; empty if that is not known.
+    pub holder: String,
+}
+
 /// What a source has.
 #[derive(Clone, Debug, Default)]
 pub struct Listing {
-    /// Every segment, in no particular order.
+    /// Every segment of the history, in no particular order.
     pub objects: Vec<SourceObject>,
-    /// The newest state, if the source knows it for certain. A restore of the newest state must end exactly there.
+    /// The segments that a generation has uploaded after the next one had taken over.
+    pub left_behind: Vec<(GenerationId, SourceObject)>,
+    /// The newest state; `None` if there is no history.
+    pub newest: Option<State>,
+    /// The same, if it is that of a cluster.
     pub head: Option<Position>,
     /// The source of `head` could not ask the others, so there may be a newer state.
     pub head_is_stale: bool,
-    /// The origins of the lineages, as far as they are known.
-    pub origins: Origins,
-    /// For each destination that was listed, the records with which the lineages began.
-    pub records: Vec<RecordNumbers>,
+    /// The host and the path that the newest state was shipped from, for people; empty if that is not known.
+    pub writer: String,
+    /// The generations that destinations name, oldest first.
+    pub generations: Vec<GenerationSummary>,
+    /// The key of the database's names, if it is encrypted.
+    pub key: Option<DatabaseKey>,
     /// Which places could not be listed, and why.
     pub unlisted: Vec<String>,
     /// What could not be read, and other warnings.
@@ -70,56 +82,64 @@ pub struct Listing {
 }
 
 impl Listing {
-    /// The lineages that have objects, each after the one that it continues.
-    pub fn lineages(&self) -> Vec<Lineage> {
-        self.ancestry().in_order()
-    }
-
-    /// What is known about the origins of the lineages.
-    pub(super) fn ancestry(&self) -> Ancestry<'_> {
-        Ancestry { objects: &self.objects, origins: &self.origins, records: &self.records }
-    }
-
-    /// The newest txid of `lineage` that an object names.
-    pub(super) fn last_of(&self, lineage: Lineage) -> Option<Txid> {
-        plan::last_of(&self.objects, lineage)
-    }
-
-    /// The lineages with objects that had begun by `when`, each after the one that it continues. Those that add nothing
-    /// to it are left out.
-    pub(super) fn lineages_by(&self, when: When) -> Vec<Lineage> {
-        let (mut lineages, ancestry) = (self.lineages(), self.ancestry());
-        lineages.retain(|lineage| !ancestry.is_unchanged_copy(*lineage));
-        if let When::Time(time) = when {
-            lineages.retain(|lineage| lineage.began_ms() <= time.0);
+    /// What the history of `backup` has. `object` makes each of its segments.
+    pub(crate) fn of(backup: &Backup, object: impl Fn(&Listed<ObjectName>) -> SourceObject) -> Self {
+        let mut listing = Self { newest: backup.newest(), writer: backup.holder().to_owned(), ..Self::default() };
+        for segment in &backup.segments {
+            match backup.timeline.place(&segment.name) {
+                Place::History => listing.objects.push(object(segment)),
+                Place::LeftBehind(generation) => listing.left_behind.push((generation, object(segment))),
+                Place::Removed => {}
+            }
         }
-        lineages
-    }
-
-    /// The newest lineage by `when`; if none had begun, the newest of all.
-    pub fn newest(&self, when: When) -> Option<Lineage> {
-        self.lineages_by(when).pop().or_else(|| self.lineages().pop())
-    }
-
-    /// Whether there is a newer state than `reached`, in `lineage` if that is given.
-    pub(super) fn leads_beyond(&self, reached: Position, lineage: Option<Lineage>) -> bool {
-        let head = self.head.filter(|head| lineage.is_none_or(|lineage| lineage == head.lineage));
-        let newest = lineage.or(head.map(|head| head.lineage)).or_else(|| self.newest(When::Newest));
-        let Some(newest) = newest else { return false };
-        let last_in =
-            |lineage: Lineage| self.objects.iter().map(|it| it.name).filter(move |name| name.lineage == lineage);
-        if newest == reached.lineage {
-            let last = head.map(|head| head.txid).or_else(|| last_in(newest).map(|name| name.last).max());
-            return last > Some(reached.txid);
+        for span in backup.timeline.spans() {
+            // A generation starts again if it has given the database back, or has lost its record.
+            listing.generations.retain(|earlier| earlier.id != span.generation);
+            let (last, holder) = (span.last.unwrap_or(listing.newest_txid()), span.holder.clone());
+            listing.generations.push(GenerationSummary { id: span.generation, last, holder });
         }
-        // A source that lags behind may not know the newest lineage.
-        let is_certain = head.is_some() && !self.head_is_stale;
-        is_certain || newest > reached.lineage || last_in(reached.lineage).next().is_some()
+        listing
     }
 
-    /// `newest` and, before it, the lineages with objects that it continues.
-    pub(crate) fn line_of(&self, newest: Lineage) -> Vec<Lineage> {
-        line_of(newest, &self.lineages(), &self.origins)
+    /// The txid of the newest state.
+    pub fn newest_txid(&self) -> Txid {
+        self.newest.as_ref().map_or(Txid::NONE, State::txid)
+    }
+
+    /// Whether a cluster says for certain that the newest state is its own.
+    pub(crate) fn is_certain(&self) -> bool {
+        self.head.is_some() && !self.head_is_stale
+    }
+
+    /// The last txids of the generations before the newest, as far as they are known.
+    pub(super) fn generation_ends(&self) -> BTreeSet<Txid> {
+        let ancestors = self.newest.iter().flat_map(|newest| newest.ancestry.generations()).map(|(_, last)| *last);
+        ancestors.chain(self.generations.iter().map(|it| it.last)).filter(|last| *last < self.newest_txid()).collect()
+    }
+
+    /// Lets the history end with the last state of `generation`, even if that was left behind. False if the source does
+    /// not know the generation.
+    pub(super) fn end_with(&mut self, generation: GenerationId) -> bool {
+        let history = self.newest.clone().unwrap_or_default().ancestry;
+        let own: Vec<_> = self.left_behind.extract_if(.., |(by, _)| *by == generation).map(|(_, it)| it).collect();
+        let summary = self.generations.iter().find(|summary| summary.id == generation);
+        let before = own.iter().filter(|it| !plan::is_snapshot(it)).map(|it| Txid(it.name.first.0 - 1)).min();
+        let (reach, recorded) = (history.reach(generation), summary.map(|summary| summary.last));
+        // After `--make-newest`, the ancestry also has what was left behind, whose txids other states may have.
+        let kept = if own.is_empty() { reach.or(recorded) } else { recorded.or(reach) }.or(before);
+        if kept.is_none() && own.is_empty() {
+            return false;
+        }
+        let kept = kept.unwrap_or_default();
+        // An object of a later generation may have its last transactions, too.
+        self.objects.retain(|it| {
+            it.name.last <= kept || own.is_empty() && plan::keeps_transactions(it) && it.name.first <= kept
+        });
+        let last = plan::last_of(&own).unwrap_or(kept);
+        self.objects.extend(own);
+        self.newest = Some(State { ancestry: history.cut(kept).until(generation, last), checksum: None });
+        self.head = self.head.filter(|head| head.txid == last && kept == last);
+        true
     }
 }
 
@@ -180,10 +200,9 @@ pub trait RestoreSource: Send + Sync {
         self.list(SearchScope::Narrow)
     }
     /// Tells the previous writer of the database that another one takes over. Whatever is listed afterwards includes
-    /// everything that was acknowledged until then. Returns whether that worked everywhere; `None` if nobody will
-    /// continue the restored database.
-    fn take_over(&self) -> BoxFuture<'_, Option<bool>> {
-        Box::pin(future::ready(None))
+    /// everything that was acknowledged until then. False if nobody will continue the restored database.
+    fn take_over(&self) -> BoxFuture<'_, bool> {
+        Box::pin(future::ready(false))
     }
     /// Announces that the next reads are for restoring this transaction. Sources with an audit log record it.
     fn announce(&self, _txid: Txid) {}

@@ -1,34 +1,38 @@
-use seawall_proto::checksum::Checksum;
-use seawall_proto::object_name::Level;
+use seawall_history::Ancestry;
+use seawall_proto::object_name::Level::{Log, Snapshot};
 
 use super::*;
+use crate::backup::testing::{ancestry, backup_of, name};
 
-fn position(lineage: u64, txid: u64) -> Position {
-    Position { lineage: Lineage(lineage), txid: Txid(txid), checksum: Checksum(txid) }
+/// The ancestry and the objects of the history that ends with `generation`.
+fn ended_with(names: &[ObjectName], generation: u64) -> Option<(Ancestry, Vec<ObjectName>)> {
+    let mut listing = Listing::of(&backup_of(names), |it| SourceObject::listed(&Arc::from("here"), it.name, it.size));
+    let is_known = listing.end_with(GenerationId(generation));
+    is_known.then(|| (listing.newest.unwrap().ancestry, listing.objects.iter().map(|it| it.name).collect()))
 }
 
 #[test]
-fn a_copy_goes_on_to_what_is_newer_and_never_back() {
-    let listing = |states: &[(u64, u64)], head: Option<(u64, u64)>, head_is_stale| {
-        let object = |&(lineage, last): &(u64, u64)| {
-            let (first, last, checksum_after) = (Txid(1), Txid(last), Checksum(last));
-            let name =
-                ObjectName { lineage: Lineage(lineage), level: Level::Log, first, last, checksum_after, base: None };
-            SourceObject::listed(&Arc::from("here"), name, 1)
-        };
-        let head = head.map(|(lineage, txid)| position(lineage, txid));
-        Listing { objects: states.iter().map(object).collect(), head, head_is_stale, ..Listing::default() }
-    };
-    let leads = |listing: Listing| listing.leads_beyond(position(5, 20), None);
-    assert!(leads(listing(&[(5, 21)], None, false)));
-    assert!(!leads(listing(&[(5, 20)], None, false)));
-    assert!(!leads(listing(&[], None, false)));
-    assert!(leads(listing(&[(5, 20), (6, 1)], None, false)), "another history");
-    assert!(!leads(listing(&[(4, 90)], None, false)), "a destination that lags behind");
-    assert!(!leads(listing(&[], Some((5, 20)), false)));
-    assert!(leads(listing(&[], Some((5, 21)), false)));
-    assert!(leads(listing(&[], Some((4, 1)), false)), "who leads knows which history counts");
-    assert!(!leads(listing(&[], Some((4, 1)), true)), "a node alone does not");
-    let both = listing(&[(5, 20), (6, 1)], None, false);
-    assert!(!both.leads_beyond(position(5, 20), Some(Lineage(5))), "the other one was not asked for");
+fn a_generation_ends_with_what_it_has_left_behind() {
+    let (first, left, next) = (name(Log, 1, 40, 2), name(Log, 41, 45, 2), name(Log, 41, 42, 5));
+    let names = [first, left, next, name(Snapshot, 1, 44, 8)];
+    assert_eq!(ended_with(&names, 2), Some((ancestry(&[(2, 45)]), vec![first, left])));
+}
+
+#[test]
+fn a_generation_that_has_left_nothing_behind_ends_where_the_next_one_goes_on() {
+    let names = [name(Log, 1, 40, 2), name(Log, 41, 42, 5), name(Log, 43, 50, 8)];
+    assert_eq!(ended_with(&names, 5), Some((ancestry(&[(2, 40), (5, 42)]), names[..2].to_vec())));
+    assert_eq!(ended_with(&names, 8), Some((ancestry(&[(2, 40), (5, 42), (8, 50)]), names.to_vec())));
+    assert_eq!(ended_with(&names, 3), None);
+}
+
+#[test]
+fn the_last_transactions_of_a_generation_may_be_in_an_object_of_the_next_one() {
+    let name = name(Log, 1, 50, 0);
+    let newest = Some(State { ancestry: ancestry(&[(10, 40), (20, 50)]), checksum: Some(name.checksum_after) });
+    let objects = vec![SourceObject::listed(&Arc::from("node"), name, 1)];
+    let mut listing = Listing { objects, newest, head: Some(name.position()), ..Listing::default() };
+    assert_eq!(listing.generation_ends(), [Txid(40)].into());
+    assert!(listing.end_with(GenerationId(10)));
+    assert_eq!((listing.newest_txid(), listing.objects.len(), listing.head), (Txid(40), 1, None));
 }

@@ -1,56 +1,127 @@
 //! Finds the last transaction that was committed at or before a time.
 
+use std::collections::BTreeSet;
+
 use futures::StreamExt;
 use seawall_host::time::UnixMillis;
 use seawall_proto::object_name::Level;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::Txid;
 use seawall_proto::segment::{SegmentDecoder, SegmentEvent, SegmentFooter, SegmentHeader, SegmentSummary};
 
-use super::chains::Chains;
-use super::plan::Reach;
-use super::source::{RestoreSource, SourceError, SourceObject};
+use super::plan::{Reach, reachable};
+use super::show_time;
+use super::source::{Listing, RestoreSource, SourceError, SourceObject};
+
+/// With how many earlier generations a restore to a time compares clocks. Each costs a request.
+const GENERATIONS_COMPARED: usize = 8;
+/// How far a commit may be ahead of this machine's clock without a warning.
+const CLOCK_TOLERANCE_MS: i64 = 60_000;
 
 /// The state that a time refers to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Resolved {
     /// This transaction was the last one then.
-    At(Lineage, Txid),
+    At {
+        txid: Txid,
+        /// Why the database may have had another state.
+        doubt: Option<String>,
+    },
     /// Every state that can be restored is newer; the oldest is from this time.
     TooEarly(Option<UnixMillis>),
 }
 
-/// Finds the newest state that can be restored and was committed at or before `time`, in the last of `lineages` that
-/// reaches back that far.
+/// An object that had to be read, by its index, and why it could not be.
+type Unread = (usize, SourceError);
+
+/// Finds the newest state of `listing` that can be restored, and was committed at or before `time`.
+///
+/// Commit times are only ordered within a generation, and one of them may have had a wrong clock. So the last
+/// generation that had begun by `time` counts, unless one shortly before it has a commit that is closer to `time`.
 ///
 /// # Errors
-/// [`SourceError`] of an object that had to be read.
+/// [`Unread`].
 pub(super) async fn resolve(
     source: &dyn RestoreSource,
-    objects: &[SourceObject],
+    listing: &Listing,
     usable: &impl Fn(usize) -> bool,
-    lineages: &[Lineage],
     time: UnixMillis,
-) -> Result<Resolved, (usize, SourceError)> {
-    let (mut oldest, chains) = (None, Chains::new(objects, usable));
-    for lineage in lineages.iter().rev().copied() {
-        let ranges = disjoint(chains.reachable(lineage));
-        // Commit times never decrease within a lineage, so a binary search finds the last range that begins in time.
-        let (mut low, mut high) = (0, ranges.len());
-        while low < high {
-            let middle = (low + high) / 2;
-            let Reach { object, txids } = &ranges[middle];
-            let first = of_state(source, &objects[*object], *txids.start()).await.map_err(|error| (*object, error))?;
-            if middle == 0 {
-                oldest = Some(first);
-            }
-            if first <= time { low = middle + 1 } else { high = middle }
+) -> Result<Resolved, Unread> {
+    let objects = &listing.objects;
+    let time_of = async |Reach { object, .. }: &Reach, txid: Txid| {
+        of_state(source, &objects[*object], txid).await.map_err(|error| (*object, error))
+    };
+    let mut generations = by_generation(disjoint(reachable(objects, usable)), &listing.generation_ends());
+    let (mut oldest, mut doubt) = (None, None);
+    let found = loop {
+        let Some(ranges) = generations.pop() else { return Ok(Resolved::TooEarly(oldest)) };
+        let first = time_of(&ranges[0], *ranges[0].txids.start()).await?;
+        if first <= time {
+            break last_in(source, objects, &ranges, time).await?;
+        } else if first.0.saturating_sub(UnixMillis::now().0) > CLOCK_TOLERANCE_MS {
+            doubt = Some(format!("txid {} is dated {}", ranges[0].txids.start(), show_time(first)));
         }
-        if low > 0 {
-            let txid = last_in_time(source, objects, &ranges[low - 1], time).await?;
-            return Ok(Resolved::At(lineage, txid));
+        oldest = Some(first);
+    };
+    let (mut txid, mut committed) = found;
+    for ranges in generations.iter().rev().take(GENERATIONS_COMPARED) {
+        let Some(last) = ranges.last() else { continue };
+        // An object that the restore does not need must not fail it.
+        let is_later = time_of(last, *last.txids.end()).await.is_ok_and(|ended| ended > committed);
+        if is_later
+            && time_of(&ranges[0], *ranges[0].txids.start()).await.is_ok_and(|first| first <= time)
+            && let Ok(other) = last_in(source, objects, ranges, time).await
+            && (other.1.0.saturating_sub(committed.0) > CLOCK_TOLERANCE_MS || other.0 < *last.txids.end())
+        {
+            doubt = Some(format!("the later txid {txid} is dated {}", show_time(committed)));
+            (txid, committed) = other;
         }
     }
-    Ok(Resolved::TooEarly(oldest))
+    let doubt = doubt.map(|doubt| {
+        format!(
+            "the database may have had a newer state at that time, because a clock is or was wrong: {doubt}. Choose \
+             the state with --txid, or leave out --timestamp for the newest one"
+        )
+    });
+    Ok(Resolved::At { txid, doubt })
+}
+
+/// Cuts ascending `ranges` after each of `ends`. No part is empty.
+fn by_generation(ranges: Vec<Reach>, ends: &BTreeSet<Txid>) -> Vec<Vec<Reach>> {
+    let (mut generations, mut current): (Vec<Vec<Reach>>, _) = (Vec::new(), None);
+    for Reach { object, txids } in ranges {
+        let mut first = *txids.start();
+        while first <= *txids.end() {
+            let end = ends.range(first..).next().copied();
+            let last = end.unwrap_or(*txids.end()).min(*txids.end());
+            let part = Reach { object, txids: first..=last };
+            match generations.last_mut().filter(|_| current == Some(end)) {
+                Some(parts) => parts.push(part),
+                None => generations.push(vec![part]),
+            }
+            (first, current) = (last.next(), Some(end));
+        }
+    }
+    generations
+}
+
+/// The last state in the `ranges` of one generation that was committed at or before `time`, and when that was. The
+/// first one was.
+async fn last_in(
+    source: &dyn RestoreSource,
+    objects: &[SourceObject],
+    ranges: &[Reach],
+    time: UnixMillis,
+) -> Result<(Txid, UnixMillis), Unread> {
+    let (mut low, mut high) = (1, ranges.len());
+    while low < high {
+        let middle = (low + high) / 2;
+        let Reach { object, txids } = &ranges[middle];
+        let first = of_state(source, &objects[*object], *txids.start()).await.map_err(|error| (*object, error))?;
+        if first <= time { low = middle + 1 } else { high = middle }
+    }
+    let reach = &ranges[low - 1];
+    let txid = last_in_time(source, objects, reach, time).await?;
+    Ok((txid, of_state(source, &objects[reach.object], txid).await.map_err(|error| (reach.object, error))?))
 }
 
 /// Cuts ranges so that each state is in one only.
@@ -132,11 +203,8 @@ pub(crate) async fn summary(
         .ok_or_else(|| NoSummary::Damaged(format!("{} bytes are too few for a segment", end.len())))?;
     let summary = SegmentFooter::parse(end).map_err(|error| NoSummary::Damaged(error.to_string()))?.summary;
     if object.name.check(&summary).is_err() || summary.bytes != object.size {
-        let SegmentHeader { lineage, first, last, .. } = summary.header;
-        return Err(NoSummary::Damaged(format!(
-            "its end is that of @{lineage} {first}-{last}, {} bytes",
-            summary.bytes
-        )));
+        let SegmentHeader { first, last, .. } = summary.header;
+        return Err(NoSummary::Damaged(format!("its end is that of txid {first} to {last}, {} bytes", summary.bytes)));
     }
     Ok(Some(summary))
 }
@@ -194,7 +262,54 @@ fn lacks(object: &SourceObject, txid: Txid) -> SourceError {
 
 #[cfg(test)]
 mod tests {
+    use testkit::history::{EPOCH, History};
+
+    use super::super::memory_source::MemorySource;
+    use super::super::source::SearchScope;
     use super::*;
+
+    const DAY_MS: i64 = 24 * 3_600_000;
+
+    /// Three generations of five transactions each, one a second. The clock of the second one was `wrong_by_ms`.
+    /// Returns the txid at so many `millis` after the start, and whether there is a warning.
+    async fn at(wrong_by_ms: i64, millis: i64) -> Option<(u64, bool)> {
+        seawall_host::real::install();
+        let mut history = History::random(15, 1);
+        history.states[6..=10].iter_mut().for_each(|state| state.time += wrong_by_ms);
+        let objects = [1, 6, 11].map(|first| history.continued(first + 1, first + 4).log(first, first + 4));
+        let source = MemorySource::of(objects);
+        let listing = source.list(SearchScope::Wide).await.unwrap();
+        match resolve(&source, &listing, &|_| true, UnixMillis(EPOCH + millis)).await.unwrap() {
+            Resolved::At { txid, doubt } => Some((txid.0, doubt.is_some())),
+            Resolved::TooEarly(_) => None,
+        }
+    }
+
+    #[tokio::test]
+    async fn with_right_clocks_a_time_means_the_last_commit_until_then() {
+        for txid in 1..=15 {
+            for millis in [0, 999] {
+                assert_eq!(at(0, txid as i64 * 1000 + millis).await, Some((txid, false)));
+            }
+        }
+        assert_eq!(at(0, 999).await, None);
+    }
+
+    #[tokio::test]
+    async fn a_generation_whose_clock_was_wrong_spoils_no_other() {
+        for wrong_by_ms in [-DAY_MS, DAY_MS, 99_999 * DAY_MS] {
+            for txid in (1..=5).chain(11..=15) {
+                let found = at(wrong_by_ms, txid as i64 * 1000 + 500).await;
+                assert_eq!(found.map(|(txid, _)| txid), Some(txid), "{wrong_by_ms}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_later_state_that_is_passed_over_for_its_date_is_warned_of() {
+        assert_eq!(at(-DAY_MS, 7_500).await, Some((5, true)));
+        assert_eq!(at(99_999 * DAY_MS, 7_500).await, Some((5, true)));
+    }
 
     #[test]
     fn each_state_is_in_one_range_only() {

@@ -21,7 +21,7 @@ use seawall_host::probe::mutant;
 use seawall_host::task::{OwnedTask, spawn_owned};
 use seawall_host::time::{self, Instant, UnixMillis};
 use seawall_proto::database_name::{DatabaseName, InvalidDatabaseName};
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1::cluster_client::ClusterClient;
 use seawall_proto::v1::remove_database_response;
 use seawall_proto::{MAX_MESSAGE_BYTES, v1};
@@ -204,7 +204,7 @@ impl ClusterService {
             let uploads = &uploads[..uploads.partition_point(|upload| upload.database == *name)];
             let destinations = configured.iter().map(|named| self.at_destination(name, &view, named, uploads));
             let destinations = destinations.collect();
-            let confirmed = self.monitor.with_evidence(name, Lineage(view.head.lineage), Evidence::confirmed);
+            let confirmed = self.monitor.with_evidence(name, Incarnation(view.head.incarnation), Evidence::confirmed);
             let waits_for = reports.get(&view.agent_id).into_iter().flatten().find_map(|it| it.waits_for(name));
             let agent_status = self.streams.agent(name, view.agent_id).map(|agent| v1::AgentStatus {
                 confirmed_ms_ago: confirmed.map(|moment| moment.ms_ago(now)),
@@ -213,6 +213,7 @@ impl ClusterService {
             });
             Some(v1::DatabaseStatus {
                 name: name.to_string(),
+                generation: view.state().generation().0,
                 // Only the next agent needs to know where in the WAL this one was.
                 head: Some(v1::Head { wal: None, ..view.head }),
                 epoch: view.epoch.0,
@@ -263,15 +264,16 @@ impl ClusterService {
         let nothing = v1::DestinationProgress { destination: destination.name.clone(), ..Default::default() };
         // Only the agreed watermark is evidence. An uploader's own also counts what it uploads after a takeover.
         let agreed = agreed_progress(view, destination).unwrap_or(&nothing);
-        let proven =
-            self.monitor.with_evidence(database, Lineage(view.head.lineage), |it| it.proven(Txid(agreed.watermark)));
+        let proven = self
+            .monitor
+            .with_evidence(database, Incarnation(view.head.incarnation), |it| it.proven(Txid(agreed.watermark)));
         let upload = uploads.iter().find(|upload| upload.destination == destination.name);
         v1::DestinationStatus {
             proven_ms_ago: proven.map(|moment| moment.ms_ago(Instant::now())),
             oldest_ms: agreed.oldest_ms,
             newest_ms: agreed.newest_ms,
             verification: view.verifications.get(&destination.name).cloned(),
-            ..upload.map_or_else(|| from_progress(&view.head)(agreed), from_upload)
+            ..upload.map_or_else(|| from_progress(&view.head, agreed), from_upload)
         }
     }
 
@@ -322,23 +324,18 @@ fn in_ms(duration: Duration) -> u64 {
 }
 
 /// A destination's status, from the replicated state alone.
-fn from_progress(head: &v1::Head) -> impl Fn(&v1::DestinationProgress) -> v1::DestinationStatus {
-    let (lineage, txid) = (head.lineage, head.txid);
-    move |progress| {
-        let is_current = progress.lineage == lineage;
-        let watermark = if is_current { progress.watermark } else { 0 };
-        let state = match () {
-            () if is_current && progress.detached => UploadState::Detached,
-            () if watermark >= txid => UploadState::Healthy,
-            () => UploadState::Lagging,
-        };
-        v1::DestinationStatus {
-            name: progress.destination.clone(),
-            state: state.as_str().to_owned(),
-            watermark,
-            lag_txids: txid.saturating_sub(watermark),
-            ..Default::default()
-        }
+fn from_progress(head: &v1::Head, progress: &v1::DestinationProgress) -> v1::DestinationStatus {
+    let state = match () {
+        () if progress.detached => UploadState::Detached,
+        () if progress.watermark >= head.txid => UploadState::Healthy,
+        () => UploadState::Lagging,
+    };
+    v1::DestinationStatus {
+        name: progress.destination.clone(),
+        state: state.as_str().to_owned(),
+        watermark: progress.watermark,
+        lag_txids: head.txid.saturating_sub(progress.watermark),
+        ..Default::default()
     }
 }
 
@@ -573,13 +570,11 @@ mod tests {
 
     #[test]
     fn a_destination_that_is_detached_is_shown_so_by_every_node() {
-        let head = v1::Head { lineage: 2, txid: 9, ..Default::default() };
-        let known = v1::DestinationProgress { lineage: 2, watermark: 4, detached: true, ..Default::default() };
-        let shown = from_progress(&head)(&known);
+        let head = v1::Head { txid: 9, ..Default::default() };
+        let known = v1::DestinationProgress { watermark: 4, detached: true, ..Default::default() };
+        let shown = from_progress(&head, &known);
         assert_eq!((shown.state.as_str(), shown.watermark, shown.lag_txids), ("detached", 4, 5));
-        let of_before = from_progress(&head)(&v1::DestinationProgress { lineage: 1, ..known.clone() });
-        assert_eq!((of_before.state.as_str(), of_before.watermark), ("lagging", 0));
-        let healthy = from_progress(&head)(&v1::DestinationProgress { watermark: 9, detached: false, ..known });
+        let healthy = from_progress(&head, &v1::DestinationProgress { watermark: 9, detached: false, ..known });
         assert_eq!(healthy.state, "healthy");
     }
 

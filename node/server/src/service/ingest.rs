@@ -4,10 +4,8 @@ mod append;
 mod attend;
 mod attendance;
 mod claim;
-mod copies;
-mod copy_rules;
 mod head_vector;
-mod last_change;
+mod judgement;
 mod orphans;
 mod page_hashes;
 mod peer_hashes;
@@ -28,12 +26,12 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use seawall_host::net::Credentials;
-use seawall_host::probe::{mutant, sometimes};
+use seawall_host::probe::sometimes;
 use seawall_host::random;
 use seawall_host::task::{self, OwnedTask};
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::Lineage;
+use seawall_proto::position::Incarnation;
 use seawall_proto::v1::{self, claim_response, get_head_response};
 use seawall_proto::{MAX_MESSAGE_BYTES, v1::ingest_server::IngestServer};
 use seawall_replica::consensus::{ProposeError, Replica};
@@ -42,16 +40,13 @@ use seawall_replica::store::image::ImageStore;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::claim::{Holder, Situation};
-pub use self::copies::{may_follow, other_copy};
-pub use self::copy_rules::is_same_place;
-use self::copy_rules::{displaced_by, is_same_file, numbered};
+use self::judgement::{Judgement, Silences, shown_label};
 pub(crate) use self::receipt::receipt;
 use self::receipt::{invalid, not_leader};
 pub(crate) use self::report::Report;
 pub use self::streams::Streams;
 use self::too_large::TooLarge;
-use crate::failures::Failures;
-use crate::fanout::{FanoutHandle, NotedCopy, shown_label};
+use crate::fanout::FanoutHandle;
 use crate::security::Caller;
 use crate::service::admission::Admission;
 use crate::service::quota::Quotas;
@@ -78,8 +73,7 @@ struct Shared {
     streams: Arc<Streams>,
     /// Multi-part transactions for which there was no space.
     too_large: Mutex<BTreeMap<DatabaseName, TooLarge>>,
-    /// Questions about copies that no destination answered.
-    unanswered: Mutex<Failures>,
+    silences: Mutex<Silences>,
 }
 
 impl IngestService {
@@ -93,18 +87,9 @@ impl IngestService {
         streams: Arc<Streams>,
     ) -> IngestServer<Self> {
         streams.observe(&replica.leadership());
-        let (too_large, unanswered) = Default::default();
-        let shared = Arc::new(Shared {
-            replica,
-            images,
-            admission,
-            quotas,
-            fanout,
-            credentials,
-            streams,
-            too_large,
-            unanswered,
-        });
+        let (too_large, silences) = Default::default();
+        let shared =
+            Arc::new(Shared { replica, images, admission, quotas, fanout, credentials, streams, too_large, silences });
         let tasks = [
             task::spawn_owned(watch_leadership(Arc::clone(&shared))),
             task::spawn_owned(orphans::discard_parts(Arc::clone(&shared))),
@@ -152,11 +137,10 @@ impl Shared {
             return Ok(Some(Outcome::NotLeader(not_leader(leadership.leader_address))));
         }
         let now = self.wait_for_clocks().await?;
-        // This takes time, in which another claim may be granted.
-        let successor = self.successor_before_loss(&database, &request).await?;
-        let lost_state = if successor.is_none() { self.lost_state(&database, &request).await } else { None };
-        let (streaming, granted) = self.streams.holder(&database);
         let view = self.replica.database(&database);
+        // This takes time. If the database changes meanwhile, the claim is overtaken.
+        let judgement = self.judge(&database, view.as_ref(), &request).await?;
+        let (streaming, granted) = self.streams.holder(&database);
         let judged = view.as_ref().map(DatabaseView::judged);
         // `None` if that agent stopped cleanly.
         let recorded = view.as_ref().filter(|view| view.agent_id != 0);
@@ -179,52 +163,29 @@ impl Shared {
             let held = Held { agent_label: holder.label.clone(), epoch: holder.epoch.0, is_provisional };
             return Ok(Some(Outcome::Held(held)));
         }
-        let is_shipping = situation.present.as_ref().is_some_and(|holder| holder.agent_id != request.agent_id);
         let ousted = claim::held_by(&Situation { take_over: false, ..situation }).cloned();
-        let known = view.as_ref().and_then(|view| view.file);
-        let displaced_copy = view.as_ref().map_or(0, |view| displaced_by(view, &request));
-        let file = numbered(view.as_ref(), &request);
-        let is_same_file = is_same_file(known, request.file);
-        let is_undecided = !view.as_ref().is_some_and(DatabaseView::has_newest_state);
-        if let Some(other) = successor.filter(|_| is_undecided) {
-            return Ok(Some(Outcome::OtherCopy(other)));
+        let generation = match judgement {
+            Judgement::Granted(generation) => generation,
+            Judgement::Refused(refused) => return Ok(Some(Outcome::Refused(refused))),
+        };
+        if view.is_none() {
+            self.quotas.admit_new(&database).map_err(|error| Status::resource_exhausted(error.to_string()))?;
         }
-        match view {
-            None => {
-                let admitted = self.quotas.admit_new(&database);
-                admitted.map_err(|error| Status::resource_exhausted(error.to_string()))?;
-            }
-            Some(view) if may_follow(&self.replica, &database, &view, &request, is_shipping) => {}
-            Some(view) => match lost_state.filter(|_| is_undecided) {
-                // The file has exactly that state.
-                Some(lost) if lost.found == lost.head => {}
-                Some(lost) => return Ok(Some(Outcome::OtherCopy(lost))),
-                None => {
-                    let other = other_copy(&self.replica, &database, view, request.checksum).await;
-                    return Ok(Some(Outcome::OtherCopy(other)));
-                }
-            },
-        }
+        // If another file was put in its place, an old WAL may still be there.
+        let is_same_file = view.is_none_or(|view| view.file == request.file);
         let label = shown_label(&request.agent_label);
-        let provenance = NotedCopy::of(&request).map(NotedCopy::provenance);
         let claim = v1::ClaimCommand {
             database: request.database,
             agent_id: request.agent_id,
             agent_label: label.clone(),
-            lineage: if mutant("lineages-counted") { 1 } else { Lineage::new(now.0, random::u64()).0 },
-            cluster: self.replica.cluster().name,
-            file,
-            noted: request.noted,
-            noted_txid: request.last_state.map_or(0, |state| state.txid),
-            provenance,
-            displaced_copy,
+            incarnation: Incarnation::new(now.0, random::u64()).0,
+            file: request.file,
+            generation,
             judged,
-            is_forced: request.is_forced,
-            is_chosen: request.new_lineage || request.is_rolled_back,
         };
         let command = v1::Command { command: Some(v1::command::Command::Claim(claim)) };
         match self.replica.propose(command, Bytes::new()).await {
-            Ok(Applied::Claimed { epoch, head }) => {
+            Ok(Applied::Claimed { epoch, head, generation }) => {
                 self.streams.granted(&database, epoch);
                 match ousted {
                     Some(other) => {
@@ -236,10 +197,10 @@ impl Shared {
                 // The cluster's time may be unknown by now, but the agent needs one.
                 let cluster_time_ms = self.replica.cluster_time().unwrap_or(now).0;
                 let nodes = self.replica.member_addresses();
-                let copy = file.map_or(0, |file| file.copy);
+                let generation = Some(v1::Generation::clone(&generation));
                 let head = Some(v1::Head { wal: head.wal.filter(|_| is_same_file), ..head });
-                let key = self.key_for(&database, request.key).await?;
-                Ok(Some(Outcome::Granted(Granted { epoch: epoch.0, head, cluster_time_ms, nodes, copy, key })))
+                let key = self.key_for(&database, request.note.and_then(|note| note.key)).await?;
+                Ok(Some(Outcome::Granted(Granted { epoch: epoch.0, head, cluster_time_ms, nodes, generation, key })))
             }
             Ok(Applied::Overtaken) => Ok(None),
             Ok(Applied::Refused { message, .. }) => Err(Status::failed_precondition(message)),

@@ -7,6 +7,7 @@ mod hangs;
 mod news;
 mod pieces;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +16,9 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use seawall_host::probe::sometimes;
-use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::{Lineage, Position, Txid, show_txids};
+use seawall_proto::position::{Incarnation, Position, Txid, show_txids};
 use seawall_proto::segment::concat;
 use seawall_proto::v1;
 use seawall_replica::consensus::{ProposeError, Replica};
@@ -28,9 +28,12 @@ use tonic::{Request, Response, Status};
 
 use self::described::Described;
 use self::hangs::Hangs;
-use self::pieces::{GROUP_BYTES, PieceStream, described, group, window};
+use self::pieces::{GROUP_BYTES, PieceStream, described, group, own_object, window};
 use crate::fanout::Destinations;
-use crate::restore::{DestinationSource, Origins, RestoreSource, SourceObject, add_origins};
+use crate::restore::{
+    DestinationSource, GenerationSummary, Listing, Named, RestoreSource, SourceObject, describe_object, merge,
+    parse_name,
+};
 use crate::security::Caller;
 
 /// The name under which a node offers its own image and log.
@@ -96,6 +99,38 @@ impl RestoreService {
         }
     }
 
+    /// Everything that can be restored from. The destinations are listed if the caller wants a `wide` search, and if
+    /// the cluster may lack the newest state. `known` is as in [`Self::own_objects`].
+    async fn description(
+        &self,
+        name: &DatabaseName,
+        wide: bool,
+        known: Option<Position>,
+        stale: bool,
+    ) -> Result<v1::DescribeResponse, Status> {
+        let (cluster, before) = (self.replica.cluster_uuid(), self.replica.database(name));
+        let may_lack = before.as_ref().is_some_and(|view| !view.has_newest_state(&cluster));
+        let (mut listings, mut unreachable) = (Vec::new(), BTreeMap::new());
+        if wide || may_lack {
+            let destinations = self.destinations.list();
+            let listed = destinations.iter().map(async |named| (named, self.list(named, name, before.as_ref()).await));
+            for (named, listed) in futures::future::join_all(listed).await {
+                match listed {
+                    Ok(listing) => listings.push(Named { name: format!("destination {}", named.name), listing }),
+                    Err(cause) => _ = unreachable.insert(named.name.clone(), cause),
+                }
+            }
+        }
+        // After the destinations, so that they have nothing that the cluster has committed since.
+        if let Some(view) = self.replica.database(name).filter(|view| view.head.txid > 0) {
+            let objects = self.own_objects(name, &view, wide, known).await;
+            let listing = Listing { objects, head_is_stale: stale, ..own_listing(&view, &cluster) };
+            listings.insert(0, Named { name: "the cluster".to_owned(), listing });
+        }
+        let merged = merge(listings).map_err(Status::failed_precondition)?;
+        Ok(v1::DescribeResponse { unreachable: unreachable.into_iter().collect(), stale, ..response(merged) })
+    }
+
     /// The objects that this node itself has of a database. If the caller already has the state `known`, the image only
     /// contains the changes since then.
     async fn own_objects(
@@ -104,50 +139,53 @@ impl RestoreService {
         view: &DatabaseView,
         wide: bool,
         known: Option<Position>,
-    ) -> Vec<v1::RestoreObject> {
-        let lineage = Lineage(view.head.lineage);
+    ) -> Vec<SourceObject> {
+        let incarnation = Incarnation(view.head.incarnation);
         let mut objects = Vec::new();
         let mut after = Txid::NONE;
-        if let Some(image) = self.images.get(name, lineage)
+        if let Some(image) = self.images.get(name, incarnation)
             && let pin = self.replica.pin(name, "restore", image.status().durable.next())
             && let Ok(reader) = image.reader(image.status().reading_limit()).await
         {
             let manifest = reader.manifest();
             after = manifest.position.txid;
-            let leads_here = |it: &Position| it.lineage == lineage && it.txid < after && self.is_state(name, *it);
+            let leads_here = |it: &Position| it.txid < after && self.is_state(name, incarnation, *it);
             let known = known.filter(leads_here);
             let size = u64::from(manifest.page_size.bytes()) * u64::from(manifest.page_count);
-            let changed = known.map(|known| self.records(name, lineage, known.txid, after));
+            let changed = known.map(|known| self.records(name, incarnation, known.txid, after));
             let changed = changed.map(|records| records.iter().map(|record| record.bytes).sum());
-            objects.push(v1::RestoreObject {
-                source: NODE.to_owned(),
-                lineage: lineage.0,
-                first: known.map_or(Txid::NONE, |known| known.txid).next().0,
-                last: after.0,
-                checksum_after: manifest.position.checksum.0,
-                level: if known.is_some() { Level::One } else { Level::Snapshot }.to_string(),
-                size: size.min(changed.unwrap_or(u64::MAX)),
-                commit_time_ms: manifest.commit_time_ms,
-            });
+            let level = if known.is_some() { Level::One } else { Level::Snapshot };
+            let (first, checksum_after) = (known.unwrap_or_default().txid.next(), manifest.position.checksum);
+            let image = ObjectName { level, first, last: after, start: 0, checksum_after };
+            objects.extend(
+                (after > Txid::NONE)
+                    .then(|| own_object(image, size.min(changed.unwrap_or(u64::MAX)), manifest.commit_time_ms)),
+            );
             pin.advance(after.next());
             self.described.keep(name, reader, pin);
         }
         if wide {
             // Folded transactions may not be at the destinations yet, and a restore of an older state may need them.
-            let uploaded = view.destinations.values().filter(|progress| progress.lineage == lineage.0);
+            let uploaded = view.destinations.values();
             let uploaded = uploaded.map(|progress| Txid(progress.watermark)).min().unwrap_or(Txid::NONE);
             after = after.min(uploaded);
         }
-        let records = self.records(name, lineage, after, Txid(view.head.txid));
+        let records = self.records(name, incarnation, after, Txid(view.head.txid));
         objects.extend(group(&records).into_iter().map(described));
         objects
     }
 
     /// The records of the position log after `after`, up to the one that contains `until`.
-    fn records(&self, name: &DatabaseName, lineage: Lineage, mut after: Txid, until: Txid) -> Vec<SegmentRecord> {
+    fn records(
+        &self,
+        name: &DatabaseName,
+        incarnation: Incarnation,
+        mut after: Txid,
+        until: Txid,
+    ) -> Vec<SegmentRecord> {
         let mut records = Vec::new();
         while after < until {
-            let some = self.replica.segments(name, lineage, after, RECORDS_AT_ONCE);
+            let some = self.replica.segments(name, incarnation, after, RECORDS_AT_ONCE);
             let Some(last) = some.last().map(|record| record.last).filter(|last| *last > after) else { break };
             after = last;
             records.extend(some);
@@ -156,12 +194,17 @@ impl RestoreService {
     }
 
     /// Reads the image at exactly the state that `wanted` names: all of it, or the changes that lead there.
-    async fn read_image(&self, name: &DatabaseName, wanted: &ObjectName) -> Result<PieceStream, Status> {
+    async fn read_image(
+        &self,
+        name: &DatabaseName,
+        incarnation: Incarnation,
+        wanted: &ObjectName,
+    ) -> Result<PieceStream, Status> {
         let moved = |cause: String| Status::failed_precondition(format!("{cause}; list the objects again"));
-        let Some(image) = self.images.get(name, wanted.lineage) else {
-            return Err(moved(format!("there is no image of {name} in lineage {}", wanted.lineage)));
+        let Some(image) = self.images.get(name, incarnation) else {
+            return Err(moved(format!("there is no image of {name}")));
         };
-        let expected = Position { lineage: wanted.lineage, txid: wanted.last, checksum: wanted.checksum_after };
+        let expected = Position { txid: wanted.last, checksum: wanted.checksum_after };
         let kept = self.described.reading(name, expected);
         let reader = image.reader_at(expected, image.status().reading_limit()).await;
         let reader = reader.map_err(|error| moved(error.to_string()))?;
@@ -173,18 +216,23 @@ impl RestoreService {
             reader.snapshot()
         } else {
             let known = Txid(wanted.first.0 - 1);
-            let checksum = self.replica.checksum_at(name, wanted.lineage, known);
+            let checksum = self.replica.checksum_at(name, incarnation, known);
             let checksum = checksum.ok_or_else(|| moved(format!("txid {known} of {name} is not known any more")))?;
-            reader.changes_since(Position { lineage: wanted.lineage, txid: known, checksum })
+            reader.changes_since(Position { txid: known, checksum })
         };
         let pieces = pieces.map_err(|error| Status::data_loss(error.to_string()));
         Ok(pieces.inspect(move |_| _ = &kept).boxed())
     }
 
     /// Reads adjacent segments of the log as one object.
-    async fn read_log(&self, name: &DatabaseName, wanted: &ObjectName) -> Result<PieceStream, Status> {
+    async fn read_log(
+        &self,
+        name: &DatabaseName,
+        incarnation: Incarnation,
+        wanted: &ObjectName,
+    ) -> Result<PieceStream, Status> {
         let gone = |what: String| Status::not_found(format!("{what} of {name} is not in this node's log any more"));
-        let mut records = self.records(name, wanted.lineage, Txid(wanted.first.0 - 1), wanted.last);
+        let mut records = self.records(name, incarnation, Txid(wanted.first.0 - 1), wanted.last);
         records.retain(|record| record.first >= wanted.first && record.last <= wanted.last);
         let whole = records.first().is_some_and(|record| record.first == wanted.first)
             && records.last().is_some_and(|record| record.last == wanted.last);
@@ -250,6 +298,30 @@ impl RestoreService {
     }
 }
 
+/// What a cluster with this uuid says about its newest state, without any objects.
+fn own_listing(view: &DatabaseView, cluster: &[u8]) -> Listing {
+    let head = view.has_newest_state(cluster).then(|| Position::from(&view.head));
+    Listing { newest: Some(view.state()), head, writer: view.agent_label.clone(), ..Listing::default() }
+}
+
+/// The message for a `listing` whose objects have the names of their sources as origins.
+fn response(listing: Listing) -> v1::DescribeResponse {
+    let describe = |object: &SourceObject| describe_object(object, &object.origin);
+    let left_behind =
+        listing.left_behind.iter().map(|(by, object)| v1::RestoreObject { left_by: by.0, ..describe(object) });
+    let generation =
+        |it: GenerationSummary| v1::GenerationSummary { generation: it.id.0, last: it.last.0, holder: it.holder };
+    v1::DescribeResponse {
+        head: listing.head.map(Into::into),
+        objects: listing.objects.iter().map(describe).chain(left_behind).collect(),
+        ancestry: listing.newest.unwrap_or_default().ancestry.to_message(),
+        generations: listing.generations.into_iter().map(generation).collect(),
+        warnings: listing.warnings,
+        writer: listing.writer,
+        ..v1::DescribeResponse::default()
+    }
+}
+
 fn parse_database(name: &str) -> Result<DatabaseName, Status> {
     name.parse()
         .map_err(|error: seawall_proto::database_name::InvalidDatabaseName| Status::invalid_argument(error.to_string()))
@@ -265,51 +337,16 @@ impl v1::restore_server::Restore for RestoreService {
         if self.replica.is_witness() {
             return Err(Status::unavailable("this node is a witness, which keeps no databases: ask another node"));
         }
-        let known = request.after.map(|state| Position {
-            lineage: Lineage(state.lineage),
-            txid: Txid(state.txid),
-            checksum: Checksum(state.checksum),
-        });
+        let known = request.after.map(Position::from);
         if let Some(known) = known
             && let Some(news) = self.news(&name, known, request.allow_stale).await?
         {
             return Ok(Response::new(news));
         }
         let stale = self.catch_up(request.allow_stale).await?;
-        let mut answer = v1::DescribeResponse { stale, ..Default::default() };
-        if let Some(view) = self.replica.database(&name) {
-            answer.objects = self.own_objects(&name, &view, request.include_destinations, known).await;
-            answer.origins.insert(view.head.lineage, view.origin.clone());
-            answer.ahead = view.ahead().map(|(name, txid)| (name.to_owned(), txid.0)).collect();
-            answer.head = Some(view.head);
-        }
-        if request.include_destinations {
-            let destinations = self.destinations.list();
-            let is_known = answer.head.is_some();
-            let listings = destinations.iter().map(async |named| (named, self.list(named, &name, is_known).await));
-            let mut found = Origins::new();
-            for (named, listing) in futures::future::join_all(listings).await {
-                match listing {
-                    Ok((segments, origins)) => {
-                        add_origins(&mut found, origins);
-                        answer.objects.extend(segments.into_iter().map(|(object, size)| v1::RestoreObject {
-                            source: named.name.clone(),
-                            lineage: object.lineage.0,
-                            first: object.first.0,
-                            last: object.last.0,
-                            checksum_after: object.checksum_after.0,
-                            level: object.folder(),
-                            size,
-                            commit_time_ms: 0,
-                        }))
-                    }
-                    Err(cause) => _ = answer.unreachable.insert(named.name.clone(), cause),
-                }
-            }
-            answer.origins.extend(found.into_iter().map(|(lineage, origin)| (lineage.0, origin)));
-        }
+        let answer = self.description(&name, request.include_destinations, known, stale).await?;
         // A destination that does not answer may have it from an earlier cluster.
-        if answer.head.is_none() && answer.objects.is_empty() && answer.unreachable.is_empty() {
+        if answer.ancestry.is_empty() && answer.unreachable.is_empty() {
             return Err(Status::not_found(format!("the cluster has no database `{name}`")));
         }
         if answer.objects.len() > MAX_OBJECTS {
@@ -340,30 +377,17 @@ impl v1::restore_server::Restore for RestoreService {
         let name = parse_database(&request.database)?;
         caller.check(&name)?;
         let object = request.object.ok_or_else(|| Status::invalid_argument("no object was named"))?;
-        let (level, base) = ObjectName::parse_folder(&object.level).ok_or_else(|| {
-            Status::invalid_argument(format!("`{}` is not a level (0, 1, 2, snapshot)", object.level))
-        })?;
-        if object.first == 0 || object.last < object.first || object.lineage == 0 {
-            return Err(Status::invalid_argument("the object's range is empty"));
-        }
-        let wanted = ObjectName {
-            lineage: Lineage(object.lineage),
-            level,
-            first: Txid(object.first),
-            last: Txid(object.last),
-            checksum_after: Checksum(object.checksum_after),
-            base,
-        };
-        let pieces = match (object.source.as_str(), level) {
-            (NODE, Level::Snapshot | Level::One) => self.read_image(&name, &wanted).await?,
-            (NODE, Level::Log) => self.read_log(&name, &wanted).await?,
-            (NODE, _) => return Err(Status::not_found("a node only has its image and its log")),
+        let wanted =
+            parse_name(&object).ok_or_else(|| Status::invalid_argument("the object has no valid level or range"))?;
+        let incarnation = Incarnation(self.replica.database(&name).map_or(0, |view| view.head.incarnation));
+        let pieces = match (object.source.as_str(), wanted.level) {
+            (NODE, Level::Snapshot | Level::One) => self.read_image(&name, incarnation, &wanted).await?,
+            (NODE, Level::Log | Level::Two) => self.read_log(&name, incarnation, &wanted).await?,
             (source, _) => self.read_destination(&name, source, wanted, object.size)?,
         };
-        let lineage = Lineage(object.lineage);
         let details = match request.restoring {
-            0 => format!("reads objects of lineage {lineage}"),
-            txid => format!("txid {txid} of lineage {lineage}"),
+            0 => "reads objects".to_owned(),
+            txid => format!("txid {txid}"),
         };
         caller.audit_once("restore", Some(&name), &details);
         Ok(Response::new(window(pieces, request.offset, request.length)))

@@ -1,15 +1,15 @@
 //! Finds out what is missing at a destination, from the names of its objects and from what should be there. Pure.
 
 use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::Txid;
 use seawall_proto::v1;
 use seawall_replica::state::DatabaseView;
 
 /// What a destination should have of one database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Expected {
-    /// The lineage that this is about.
-    pub(super) lineage: Lineage,
+    /// The transactions up to this one were not uploaded from the log, so the cluster cannot tell what should be there.
+    pub(super) inherited: Txid,
     /// The state at exactly this txid can be rebuilt from there.
     pub(super) watermark: Txid,
     /// The newest snapshot there; 0 if none.
@@ -23,19 +23,16 @@ pub(super) struct Expected {
 impl Expected {
     /// What should be at the destination `name`.
     pub(super) fn at(view: &DatabaseView, name: &str) -> Self {
-        let lineage = Lineage(view.head.lineage);
         // There may be objects before the cluster has recorded an upload, and one of them may be in the way of the
         // first one.
-        let progress = view.destinations.get(name).filter(|progress| progress.lineage == lineage.0);
+        let (progress, known) = (view.destinations.get(name), view.verifications.get(name));
         let promised = |number: fn(&v1::DestinationProgress) -> u64| Txid(progress.map_or(0, number));
-        let floor = progress.and_then(|progress| progress.floors.iter().find(|floors| floors.lineage == lineage.0));
-        let known = view.verifications.get(name).filter(|known| known.lineage == lineage.0);
         Self {
-            lineage,
+            inherited: promised(|progress| progress.inherited),
             watermark: promised(|progress| progress.watermark),
             snapshot: promised(|progress| progress.snapshot),
             first: Txid(known.map_or(0, |known| known.first_txid)),
-            floor: Txid(floor.map_or(0, |floors| floors.level_zero)),
+            floor: promised(|progress| progress.floors.unwrap_or_default().level_zero),
         }
     }
 }
@@ -63,10 +60,8 @@ pub(super) struct Lost {
     pub(super) holes: Vec<Hole>,
     /// Whether the newest snapshot is missing.
     pub(super) snapshot: bool,
-    /// Whether the state of another lineage that this one begins with is missing, and no snapshot replaces it.
+    /// Whether the inherited state is missing, and no snapshot replaces it.
     pub(super) base: bool,
-    /// Whether the origin of the lineage is missing.
-    pub(super) origin: bool,
     /// The newest transaction that is there, if the cluster itself has lost it; otherwise 0.
     pub(super) by_cluster: Txid,
 }
@@ -79,28 +74,27 @@ impl Lost {
 }
 
 /// The first transaction that is there in level 0; 0 if none is.
-pub(super) fn first_transaction(names: &[ObjectName], lineage: Lineage) -> Txid {
-    log_objects(names, lineage).map(|name| name.first).min().unwrap_or(Txid::NONE)
+pub(super) fn first_transaction(names: &[ObjectName]) -> Txid {
+    log_objects(names).map(|name| name.first).min().unwrap_or(Txid::NONE)
 }
 
-fn log_objects(names: &[ObjectName], lineage: Lineage) -> impl Iterator<Item = &ObjectName> {
-    names.iter().filter(move |name| name.lineage == lineage && name.level == Level::Log)
+fn log_objects(names: &[ObjectName]) -> impl Iterator<Item = &ObjectName> {
+    names.iter().filter(|name| name.level == Level::Log)
 }
 
 /// What is `expected`, but not among `names`.
 pub(super) fn lost(names: &[ObjectName], expected: &Expected) -> Lost {
-    let Expected { lineage, watermark, snapshot, first, floor } = *expected;
+    let Expected { inherited, watermark, snapshot, first, floor } = *expected;
     if watermark == Txid::NONE {
         return Lost::default();
     }
-    let is_newest =
-        |name: &ObjectName| name.lineage == lineage && name.level == Level::Snapshot && name.last >= snapshot;
+    let is_newest = |name: &ObjectName| name.level == Level::Snapshot && name.last >= snapshot;
     let lacks_snapshot = snapshot > Txid::NONE && !names.iter().any(is_newest);
     // History begins at a snapshot if the log did not reach back far enough when the destination was added.
     let begins = if snapshot == Txid::NONE { Txid(1) } else { snapshot.next() };
-    let known = [first, first_transaction(names, lineage)].into_iter().filter(|first| *first > Txid::NONE);
-    let begins = known.min().map_or(begins, |known| begins.min(known)).max(floor);
-    let mut covered: Vec<(Txid, Txid)> = log_objects(names, lineage).map(|name| (name.first, name.last)).collect();
+    let known = [first, first_transaction(names)].into_iter().filter(|first| *first > Txid::NONE);
+    let begins = known.min().map_or(begins, |known| begins.min(known)).max(floor).max(inherited.next());
+    let mut covered: Vec<(Txid, Txid)> = log_objects(names).map(|name| (name.first, name.last)).collect();
     covered.sort();
     let mut holes = Vec::new();
     let mut next = begins;
@@ -121,8 +115,8 @@ pub(super) fn lost(names: &[ObjectName], expected: &Expected) -> Lost {
 
 /// The newest transaction among `names`, if it is newer than the cluster's `head`; otherwise 0. `names` must have been
 /// listed before `head` was read.
-pub(super) fn lost_by_cluster(names: &[ObjectName], lineage: Lineage, head: Txid) -> Txid {
-    let newest = names.iter().filter(|name| name.lineage == lineage).map(|name| name.last).max();
+pub(super) fn lost_by_cluster(names: &[ObjectName], head: Txid) -> Txid {
+    let newest = names.iter().map(|name| name.last).max();
     newest.filter(|newest| *newest > head).unwrap_or(Txid::NONE)
 }
 
@@ -134,13 +128,13 @@ mod tests {
     use super::*;
 
     fn object(level: Level, first: u64, last: u64) -> ObjectName {
-        let (lineage, first, last) = (Lineage(1), Txid(first), Txid(last));
-        ObjectName { lineage, level, first, last, checksum_after: Checksum(last.0), base: None }
+        let (first, last) = (Txid(first), Txid(last));
+        ObjectName { level, first, last, checksum_after: Checksum(last.0), start: 2 }
     }
 
     fn expected(watermark: u64, snapshot: u64) -> Expected {
         let (watermark, snapshot) = (Txid(watermark), Txid(snapshot));
-        Expected { lineage: Lineage(1), watermark, snapshot, first: Txid::NONE, floor: Txid::NONE }
+        Expected { inherited: Txid::NONE, watermark, snapshot, first: Txid::NONE, floor: Txid::NONE }
     }
 
     fn holes(names: &[ObjectName], expected: &Expected) -> Vec<(u64, u64)> {
@@ -168,9 +162,14 @@ mod tests {
 
     #[test]
     fn what_is_newer_than_the_head_was_lost_by_the_cluster() {
-        let other = ObjectName { lineage: Lineage(2), ..object(Level::Log, 1, 99) };
-        let names = [object(Level::Log, 1, 3), object(Level::Two, 4, 7), other];
-        assert_eq!([6, 7].map(|head| lost_by_cluster(&names, Lineage(1), Txid(head)).0), [7, 0]);
+        let names = [object(Level::Log, 1, 3), object(Level::Two, 4, 7)];
+        assert_eq!([6, 7].map(|head| lost_by_cluster(&names, Txid(head)).0), [7, 0]);
+    }
+
+    #[test]
+    fn what_an_earlier_cluster_has_committed_is_not_expected_one_by_one() {
+        let names = [object(Level::Log, 1, 2), object(Level::One, 3, 6), object(Level::Log, 9, 9)];
+        assert_eq!(holes(&names, &Expected { inherited: Txid(6), ..expected(9, 0) }), [(7, 8)]);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use seawall_host::disk;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::Txid;
 
 use super::context::Context;
 use super::pace::PacedSource;
@@ -14,13 +14,7 @@ use crate::restore::{DestinationSource, IntegrityCheck, RestoreOptions, Silent, 
 
 /// Restores a state into the scratch directory and has SQLite check it, if that is configured. Returns the problem, if
 /// there is one.
-pub(super) async fn check(
-    context: &Context,
-    database: &DatabaseName,
-    number: usize,
-    lineage: Lineage,
-    txid: Txid,
-) -> Option<String> {
+pub(super) async fn check(context: &Context, database: &DatabaseName, number: usize, txid: Txid) -> Option<String> {
     let paced = &context.destinations[number];
     let integrity_check = paced.named.verification.integrity_check;
     if integrity_check == IntegrityCheck::None {
@@ -44,7 +38,6 @@ pub(super) async fn check(
     };
     let options = RestoreOptions {
         when: When::Txid(txid),
-        lineage: Some(lineage),
         force: true,
         integrity_check,
         resume: false,

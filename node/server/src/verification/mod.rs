@@ -18,7 +18,6 @@ mod look;
 mod pace;
 mod proof;
 mod repairer;
-mod rivals;
 mod schedule;
 mod sources;
 mod verifier;

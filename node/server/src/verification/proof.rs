@@ -107,7 +107,7 @@ fn contradiction(summary: &SegmentSummary, claim: &Claim) -> Option<String> {
 mod tests {
     use futures::stream;
     use seawall_proto::object_name::Level;
-    use seawall_proto::position::{Lineage, PageNumber, PageSize, Txid};
+    use seawall_proto::position::{PageNumber, PageSize, Txid};
     use seawall_proto::segment::{SegmentEncoder, SegmentKind};
 
     use super::*;
@@ -117,7 +117,7 @@ mod tests {
         let (first, last) = (Txid(1), Txid(2));
         let page_size = PageSize::new(512).unwrap();
         let checksum_before = Checksum::EMPTY;
-        let header = SegmentHeader { page_size, lineage: Lineage(1), first, last, checksum_before, kind };
+        let header = SegmentHeader { page_size, first, last, checksum_before, kind };
         let mut encoder = SegmentEncoder::new(header);
         let (old, new) = ([1; 512], [2; 512]);
         let after = |page: &[u8]| Checksum::of_page(PageNumber(1), page);
@@ -127,7 +127,7 @@ mod tests {
         }
         encoder.page(PageNumber(1), &new).unwrap();
         encoder.commit(1, 6, after(&new)).unwrap();
-        let name = ObjectName { lineage: Lineage(1), level, first, last, checksum_after: after(&new), base: None };
+        let name = ObjectName { level, first, last, checksum_after: after(&new), start: 2 };
         let claim = Claim { name, before: Some(checksum_before), after: Some(after(&new)) };
         (claim, encoder.finish().unwrap().0.concat())
     }

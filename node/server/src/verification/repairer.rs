@@ -9,9 +9,10 @@ use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use seawall_destination::{ByteStream, Creation, Destination, DestinationError, Sealed};
 use seawall_host::probe::{mutant, sometimes};
 use seawall_host::{task, time};
+use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Incarnation, Position, Txid};
 use seawall_proto::segment::concat;
 use seawall_replica::state::SegmentRecord;
 use seawall_replica::store::image::ImageReader;
@@ -78,6 +79,9 @@ pub(super) struct Repairer<'a> {
     pub(super) database: &'a DatabaseName,
     /// The destination's number.
     pub(super) number: usize,
+    pub(super) incarnation: Incarnation,
+    /// As [`Expected::inherited`](super::expected::Expected::inherited).
+    pub(super) inherited: Txid,
 }
 
 impl Repairer<'_> {
@@ -91,13 +95,13 @@ impl Repairer<'_> {
 
     /// What an object should contain, according to its name and the position log.
     pub(super) fn claim(&self, name: &ObjectName) -> Claim {
-        let replica = &self.context.replica;
-        let begins = replica.segments(self.database, name.lineage, Txid(name.first.0 - 1), 1).into_iter().next();
-        let continues_log = name.level != Level::Snapshot && name.base.is_none();
-        let begins = begins.filter(|record| record.first == name.first && continues_log);
-        let (before, after) =
-            (begins.map(|record| record.checksum_before), replica.checksum_at(self.database, name.lineage, name.last));
-        Claim { name: *name, before, after }
+        let before = self.logged(Txid(name.first.0 - 1)).filter(|_| name.level != Level::Snapshot);
+        Claim { name: *name, before, after: self.logged(name.last) }
+    }
+
+    /// The checksum that the destination should have at `txid`, if the cluster knows it.
+    pub(super) fn logged(&self, txid: Txid) -> Option<Checksum> {
+        self.context.replica.checksum_at(self.database, self.incarnation, txid).filter(|_| txid > self.inherited)
     }
 
     /// Reads a single object of the destination and proves it. An encrypted one is proven by its digest and its name.
@@ -118,10 +122,10 @@ impl Repairer<'_> {
         prove(content, &self.claim(name), 0).await.map(drop)
     }
 
-    /// Uploads the object that `source` has. Deletes a damaged object of that name right before, once the replacement
-    /// is proven.
-    pub(super) async fn put(&self, source: &Source, kind: Kind) -> Result<Put, ReplaceError> {
-        let name = self.name_of(source)?;
+    /// Uploads the object that `source` has, with `start` in its name. Deletes a damaged object of that name right
+    /// before, once the replacement is proven.
+    pub(super) async fn put(&self, source: &Source, start: u64, kind: Kind) -> Result<Put, ReplaceError> {
+        let name = ObjectName { start, ..self.name_of(source)? };
         let claim = self.claim(&name);
         let unproven = |error: ProveError| ReplaceError::Source(error.to_string());
         // The image may be read twice, while folding continues.
@@ -214,21 +218,19 @@ impl Repairer<'_> {
                 let ends = records.first().zip(records.last());
                 let (first, last) = ends.ok_or_else(|| ReplaceError::Source("no records".to_owned()))?;
                 Ok(ObjectName {
-                    lineage: last.lineage,
                     level: Level::Log,
                     first: first.first,
                     last: last.last,
                     checksum_after: last.checksum_after,
-                    base: None,
+                    start: 0,
                 })
             }
         }
     }
 
-    /// The position of this node's image of the current lineage.
+    /// The position of this node's image.
     pub(super) fn image_position(&self) -> Option<Position> {
-        let lineage = Lineage(self.context.replica.database(self.database)?.head.lineage);
-        let status = self.context.images.get(self.database, lineage)?.status();
+        let status = self.context.images.get(self.database, self.incarnation)?.status();
         (status.quarantined.is_none() && status.position.txid > Txid::NONE).then_some(status.position)
     }
 
@@ -267,12 +269,12 @@ impl Repairer<'_> {
     /// Reads this node's image at exactly the state that `name` holds.
     async fn read_image(&self, name: &ObjectName) -> Result<ImageReader, ReplaceError> {
         let failed = |cause: String| ReplaceError::Source(cause);
-        let image = self.context.images.get(self.database, name.lineage);
+        let image = self.context.images.get(self.database, self.incarnation);
         let image = image.ok_or_else(|| failed("there is no image".to_owned()))?;
-        let state = Position { lineage: name.lineage, txid: name.last, checksum: name.checksum_after };
+        let state = name.position();
         let reader = image.reader_at(state, image.status().reading_limit()).await;
         let reader = reader.map_err(|error| failed(error.to_string()))?;
-        if snapshot_name(reader.manifest().position) != *name {
+        if reader.manifest().position != state {
             return Err(failed("the image has moved on".to_owned()));
         }
         Ok(reader)
@@ -307,14 +309,7 @@ impl Repairer<'_> {
 
 /// The name of the snapshot of a state.
 pub(super) fn snapshot_name(at: Position) -> ObjectName {
-    ObjectName {
-        lineage: at.lineage,
-        level: Level::Snapshot,
-        first: Txid(1),
-        last: at.txid,
-        checksum_after: at.checksum,
-        base: None,
-    }
+    ObjectName { level: Level::Snapshot, first: Txid(1), last: at.txid, checksum_after: at.checksum, start: 0 }
 }
 
 fn gone() -> io::Error {

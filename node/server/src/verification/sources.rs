@@ -1,7 +1,7 @@
 //! Decides what can replace lost and damaged objects, and in which order to try that. Pure.
 
 use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Position, Txid};
 use seawall_replica::state::SegmentRecord;
 
 use super::expected::Hole;
@@ -29,33 +29,33 @@ pub(super) fn sources(
     others: &[(usize, Vec<ObjectName>)],
 ) -> Vec<Source> {
     let mut found = Vec::new();
-    // The log has all pages of the first transaction, not only those that differ from another lineage's.
     if name.level == Level::Log
-        && name.base.is_none()
         && let Some(records) = tiling(name, records)
     {
         found.push(Source::Log(records));
     }
-    let state = Position { lineage: name.lineage, txid: name.last, checksum: name.checksum_after };
-    if name.level == Level::Snapshot && image == Some(state) {
+    if name.level == Level::Snapshot && image == Some(name.position()) {
         found.push(Source::Image(*name));
     }
-    let having = others.iter().filter(|(_, names)| names.contains(name));
-    found.extend(having.map(|(number, _)| Source::Destination(*number, *name)));
+    for (number, names) in others {
+        found.extend(
+            names.iter().find(|other| other.has_content_of(name)).map(|other| Source::Destination(*number, *other)),
+        );
+    }
     found
 }
 
 /// The records that have exactly the transactions of `name` and can be joined.
 fn tiling(name: &ObjectName, records: &[SegmentRecord]) -> Option<Vec<SegmentRecord>> {
-    let run = run_from(name.first, name.lineage, records, u64::MAX);
+    let run = run_from(name.first, records, u64::MAX);
     let end = run.iter().position(|record| record.last == name.last && record.checksum_after == name.checksum_after)?;
     (run.first()?.first == name.first).then(|| run[..=end].to_vec())
 }
 
 /// Records that can be joined, beginning with the one that contains `txid`. They have at most `bytes`, or
 /// there is just one.
-fn run_from(txid: Txid, lineage: Lineage, records: &[SegmentRecord], bytes: u64) -> &[SegmentRecord] {
-    let holds = |record: &SegmentRecord| record.lineage == lineage && record.first <= txid && txid <= record.last;
+fn run_from(txid: Txid, records: &[SegmentRecord], bytes: u64) -> &[SegmentRecord] {
+    let holds = |record: &SegmentRecord| !record.is_skip && record.first <= txid && txid <= record.last;
     let Some(start) = records.iter().position(holds) else { return &[] };
     let mut total = records[start].bytes;
     let mut end = start + 1;
@@ -80,20 +80,15 @@ pub(super) struct Filling {
 
 /// Fills `hole` from the log, or else from the level 0 of other destinations. It does no harm if their objects contain
 /// more than that.
-pub(super) fn fill(
-    hole: Hole,
-    lineage: Lineage,
-    records: &[SegmentRecord],
-    others: &[(usize, Vec<ObjectName>)],
-) -> Filling {
+pub(super) fn fill(hole: Hole, records: &[SegmentRecord], others: &[(usize, Vec<ObjectName>)]) -> Filling {
     let mut filling = Filling::default();
     let of_others = || {
         let all = others.iter().flat_map(|(number, names)| names.iter().map(move |name| (*number, name)));
-        all.filter(|(_, name)| name.level == Level::Log && name.lineage == lineage && name.base.is_none())
+        all.filter(|(_, name)| name.level == Level::Log)
     };
     let mut next = hole.first;
     while next <= hole.last {
-        let run = run_from(next, lineage, records, WINDOW_BYTES);
+        let run = run_from(next, records, WINDOW_BYTES);
         let run = &run[..run.iter().position(|record| record.last >= hole.last).map_or(run.len(), |end| end + 1)];
         if let Some(last) = run.last() {
             filling.objects.push(Source::Log(run.to_vec()));
@@ -106,7 +101,7 @@ pub(super) fn fill(
             next = name.last.next();
             continue;
         }
-        let logged = records.iter().filter(|record| record.lineage == lineage).map(|record| record.first);
+        let logged = records.iter().filter(|record| !record.is_skip).map(|record| record.first);
         let ahead = logged.chain(of_others().map(|(_, name)| name.first)).filter(|first| *first > next).min();
         let last = ahead.map_or(hole.last, |ahead| Txid(ahead.0 - 1).min(hole.last));
         filling.unfilled.push(Hole { first: next, last });
@@ -119,18 +114,18 @@ pub(super) fn fill(
 mod tests {
     use proptest::prelude::*;
     use seawall_proto::checksum::Checksum;
-    use seawall_proto::position::{Epoch, PageSize};
+    use seawall_proto::position::{Epoch, Incarnation, PageSize};
 
     use super::*;
 
     fn object(level: Level, first: u64, last: u64) -> ObjectName {
-        let (lineage, first, last) = (Lineage(1), Txid(first), Txid(last));
-        ObjectName { lineage, level, first, last, checksum_after: Checksum(last.0), base: None }
+        let (first, last) = (Txid(first), Txid(last));
+        ObjectName { level, first, last, checksum_after: Checksum(last.0), start: 2 }
     }
 
     fn record(first: u64, last: u64) -> SegmentRecord {
         SegmentRecord {
-            lineage: Lineage(1),
+            incarnation: Incarnation(1),
             epoch: Epoch(1),
             first: Txid(first),
             last: Txid(last),
@@ -140,6 +135,7 @@ mod tests {
             page_size: PageSize::new(4096).unwrap(),
             page_count: 1,
             bytes: 1 << 20,
+            is_skip: false,
             entries: vec![first],
         }
     }
@@ -167,7 +163,7 @@ mod tests {
     #[test]
     fn an_image_gives_the_snapshot_of_its_state_and_others_what_they_list() {
         let name = object(Level::Snapshot, 1, 7);
-        let at = |txid| Some(Position { lineage: Lineage(1), txid: Txid(txid), checksum: Checksum(txid) });
+        let at = |txid| Some(Position { txid: Txid(txid), checksum: Checksum(txid) });
         let others = [(0, vec![object(Level::Log, 1, 7)]), (2, vec![name])];
         assert_eq!(sources(&name, &[], at(7), &others), [Source::Image(name), Source::Destination(2, name)]);
         assert_eq!(sources(&name, &[], at(8), &others), [Source::Destination(2, name)]);
@@ -177,7 +173,7 @@ mod tests {
     #[test]
     fn a_hole_is_filled_from_the_log_first_and_its_rest_is_lost_once() {
         let others = [(1, vec![object(Level::Log, 2, 3), object(Level::Log, 2, 5), object(Level::Snapshot, 1, 9)])];
-        let filling = fill(hole(1, 12), Lineage(1), &[record(6, 6), record(7, 8), record(11, 14)], &others);
+        let filling = fill(hole(1, 12), &[record(6, 6), record(7, 8), record(11, 14)], &others);
         assert_eq!(
             filling.objects,
             [
@@ -190,9 +186,22 @@ mod tests {
     }
 
     #[test]
+    fn another_destination_gives_the_same_content_under_its_own_start() {
+        let (name, theirs) = (object(Level::Log, 1, 7), ObjectName { start: 9, ..object(Level::Log, 1, 7) });
+        assert_eq!(sources(&name, &[], None, &[(1, vec![theirs])]), [Source::Destination(1, theirs)]);
+    }
+
+    #[test]
+    fn skipped_txids_fill_no_hole() {
+        let records = [SegmentRecord { is_skip: true, ..record(1, 7) }, record(8, 9)];
+        let expected = Filling { objects: vec![Source::Log(vec![record(8, 9)])], unfilled: vec![hole(3, 7)] };
+        assert_eq!(fill(hole(3, 9), &records, &[]), expected);
+    }
+
+    #[test]
     fn windows_cut_anew_are_bounded() {
         let records: Vec<SegmentRecord> = (1..=40).map(|txid| record(txid, txid)).collect();
-        let filling = fill(hole(2, 40), Lineage(1), &records, &[]);
+        let filling = fill(hole(2, 40), &records, &[]);
         let lengths: Vec<usize> = filling
             .objects
             .iter()
@@ -221,9 +230,9 @@ mod tests {
             let names: Vec<ObjectName> = listed.iter().map(|(first, more)| object(Level::Log, *first, first + more)).collect();
             let others = [(0, names.clone())];
             let hole = hole(first, first + more);
-            let filling = fill(hole, Lineage(1), &records, &others);
+            let filling = fill(hole, &records, &others);
             for txid in (hole.first.0..=hole.last.0).map(Txid) {
-                let is_had = records.iter().any(|record| record.first <= txid && txid <= record.last)
+                let is_had = records.iter().any(|record| !record.is_skip && record.first <= txid && txid <= record.last)
                     || names.iter().any(|name| name.first <= txid && txid <= name.last);
                 let is_lost = filling.unfilled.iter().any(|hole| hole.first <= txid && txid <= hole.last);
                 let is_filled = filling.objects.iter().any(|source| match source {

@@ -28,7 +28,7 @@ use super::pace::Pace;
 use super::schedule::{self, Known};
 use super::visit::{Memory, VerifyError, verify};
 use crate::failures::Failures;
-use crate::fanout::Destinations;
+use crate::fanout::{Destinations, FanoutHandle};
 
 /// Handle changes of leadership at most this often.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -54,10 +54,10 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// Verifies `destinations` while the node of `replica` leads. Databases that SQLite should check are restored into
-    /// `scratch`. Whatever an earlier process left there is deleted.
+    /// Verifies the destinations of `fanout` while the node of `replica` leads. Databases that SQLite should check are
+    /// restored into `scratch`. Whatever an earlier process left there is deleted.
     pub async fn start(
-        destinations: Destinations,
+        fanout: &FanoutHandle,
         replica: Replica,
         images: ImageStore,
         request_snapshot: RequestSnapshot,
@@ -66,7 +66,8 @@ impl Verifier {
         if let Err(error) = integrity::clear(&scratch, "").await {
             tracing::warn!(%error, "cannot delete leftovers of integrity checks");
         }
-        let context = Context { replica, images, destinations: Vec::new(), request_snapshot, scratch };
+        let (destinations, options) = (fanout.destinations().clone(), fanout.options().clone());
+        let context = Context { replica, images, options, destinations: Vec::new(), request_snapshot, scratch };
         Self { _task: spawn_owned(supervise(Arc::new(context), destinations)) }
     }
 }
@@ -194,8 +195,8 @@ impl Rounds {
         }
     }
 
-    /// Lists the objects between verifications, so that deleted ones are replaced soon, and a missing directory or
-    /// another cluster is noticed.
+    /// Lists the objects between verifications, so that deleted ones are replaced soon, and a missing directory is
+    /// noticed.
     async fn look(&mut self) {
         let (pause, is_free) = (self.look_interval(), self.is_listing_free());
         // All databases share the time for listing.
@@ -210,20 +211,18 @@ impl Rounds {
                 self.looks.set(&database, Some(begun + pause));
                 continue;
             }
-            let seen = look.take(&mut turn.memory.rivals).await;
+            let missing = look.take().await;
             let now = Instant::now();
             self.looks.set(&database, Some(now + (now - begun).saturating_mul(share).min(self.interval).max(pause)));
             // Uploads report a store that is away. Verifying all databases would not help.
-            is_away = seen.is_none() && !is_free;
+            is_away = missing.is_none() && !is_free;
             if is_away {
                 continue;
             }
             turn.looked_at = head;
-            let is_news = seen.as_ref().and_then(|seen| seen.has_rival).is_some_and(|it| it != turn.memory.has_rival);
-            let missing = seen.map(|seen| seen.lost);
             // An object that nobody can replace is missing each time.
             let was_reported = turn.missing.as_ref().is_none_or(|before| before.by_cluster > Txid::NONE);
-            if is_news || missing != turn.missing && (was_reported || missing != Some(Lost::default())) {
+            if missing != turn.missing && (was_reported || missing != Some(Lost::default())) {
                 self.due.set(&database, Some(now));
             }
             turn.missing = missing;
@@ -234,13 +233,13 @@ impl Rounds {
     fn unreadable_result(&self, database: &DatabaseName, error: &VerifyError) -> Option<v1::VerificationResult> {
         let destination = &self.context.destinations[self.number].named.name;
         let view = self.context.replica.database(database)?;
-        let Expected { lineage, watermark, .. } = Expected::at(&view, destination);
-        let before = view.verifications.get(destination).filter(|before| before.lineage == lineage.0);
+        let Expected { watermark, .. } = Expected::at(&view, destination);
+        let before = view.verifications.get(destination);
         let before = before.cloned().unwrap_or_default();
         (watermark > Txid::NONE).then(|| v1::VerificationResult {
             database: database.to_string(),
             destination: destination.clone(),
-            lineage: lineage.0,
+            incarnation: view.head.incarnation,
             txid: 0,
             time_ms: UnixMillis::now().0.max(before.time_ms.saturating_add(1)),
             problems: 1,

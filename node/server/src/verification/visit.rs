@@ -6,14 +6,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use seawall_destination::DestinationError;
 use seawall_host::probe::sometimes;
 use seawall_host::random;
-use seawall_host::time::{self, Instant};
+use seawall_host::time::{self};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1;
-use seawall_replica::state::{DatabaseView, is_below};
+use seawall_replica::state::is_below;
 
 use super::context::Context;
 use super::expected::{Expected, first_transaction, lost, lost_by_cluster};
@@ -23,12 +24,10 @@ use super::look::Look;
 use super::pace::PacedSource;
 use super::proof::ProveError;
 use super::repairer::{Kind, Repairer};
-use super::rivals::Rivals;
-use crate::fanout::check_recovery_mark;
+use crate::backup::Backup;
 use crate::restore::plan::{self, Goal, Plan};
 use crate::restore::{
-    ChainFault, DestinationSource, FaultCause, Listing, RestoreSource, SearchScope, SourceError, SourceObject,
-    borrowed, prove_chain,
+    ChainFault, DestinationSource, FaultCause, RestoreSource, SourceError, SourceObject, prove_chain,
 };
 
 /// Earlier states to prove besides the newest one.
@@ -47,9 +46,6 @@ pub(super) struct Memory {
     proven: BTreeSet<String>,
     /// Objects that are damaged and could not be replaced.
     damaged: Vec<ObjectName>,
-    pub(super) rivals: Rivals,
-    /// Whether the last verification reported another cluster.
-    pub(super) has_rival: bool,
 }
 
 /// Why a verification failed.
@@ -61,6 +57,12 @@ pub(super) enum VerifyError {
     /// Another node leads.
     #[error("this node no longer leads")]
     NotLeader,
+}
+
+impl From<DestinationError> for VerifyError {
+    fn from(error: DestinationError) -> Self {
+        Self::Destination(error.to_string())
+    }
 }
 
 impl From<SourceError> for VerifyError {
@@ -79,17 +81,12 @@ pub(super) async fn verify(
 ) -> Result<Option<v1::VerificationResult>, VerifyError> {
     let named = &context.destinations[number].named;
     let Some(view) = context.replica.database(database) else { return Ok(None) };
-    // What it has beyond the watermark is not the cluster's to judge, and may be the only copy.
-    if view.ahead().any(|(name, _)| name == named.name) {
+    let backup = context.backup(number, database).await?;
+    if !context.owns(&backup, &view) {
         return Ok(None);
     }
-    // Nodes that were given up would take the recovered cluster's objects for damaged, and replace them.
-    let checked = check_recovery_mark(&*named.destination, &context.replica.cluster_uuid()).await;
-    checked.map_err(|error| VerifyError::Destination(error.to_string()))?;
-    let expected = Expected::at(&view, &named.name);
-    let lineage = expected.lineage;
+    let (expected, incarnation) = (Expected::at(&view, &named.name), Incarnation(view.head.incarnation));
     let before = view.verifications.get(&named.name);
-    let known = before.filter(|before| before.lineage == lineage.0);
     let source = PacedSource {
         inner: DestinationSource::new(Arc::clone(&named.destination), database.clone()),
         pace: Arc::clone(&context.destinations[number].pace),
@@ -99,8 +96,8 @@ pub(super) async fn verify(
         database,
         number,
         source: &source,
-        repairer: Repairer { context, database, number },
-        view: &view,
+        repairer: Repairer { context, database, number, incarnation, inherited: expected.inherited },
+        start: None,
         expected,
         objects: Vec::new(),
         others: None,
@@ -109,19 +106,19 @@ pub(super) async fn verify(
         wants_snapshot: false,
         findings: Findings::new(database, &named.name),
     };
-    visit.run(memory, known.map_or(0, |known| known.lost_transactions)).await?;
+    visit.take(&backup);
+    visit.run(memory, before.map_or(0, |before| before.lost_transactions)).await?;
     if visit.wants_snapshot {
         sometimes("fresh snapshot because the newest was lost");
         (context.request_snapshot)(database, &named.name);
     }
     let names = visit.names();
-    let first =
-        [expected.first, first_transaction(&names, lineage)].into_iter().filter(|txid| *txid > Txid::NONE).min();
+    let first = [expected.first, first_transaction(&names)].into_iter().filter(|txid| *txid > Txid::NONE).min();
     let findings = &visit.findings;
     Ok(Some(v1::VerificationResult {
         database: database.to_string(),
         destination: named.name.clone(),
-        lineage: lineage.0,
+        incarnation: incarnation.0,
         txid: findings.proven.0,
         time_ms: time::UnixMillis::now().0.max(before.map_or(i64::MIN, |before| before.time_ms.saturating_add(1))),
         problems: findings.problems(),
@@ -139,7 +136,8 @@ struct Visit<'a> {
     number: usize,
     source: &'a dyn RestoreSource,
     repairer: Repairer<'a>,
-    view: &'a DatabaseView,
+    /// The last start at the destination, for the names of objects that replace lost ones.
+    start: Option<u64>,
     expected: Expected,
     /// The objects at the destination.
     objects: Vec<SourceObject>,
@@ -155,25 +153,12 @@ struct Visit<'a> {
 
 impl Visit<'_> {
     async fn run(&mut self, memory: &mut Memory, known_lost: u64) -> Result<(), VerifyError> {
-        let listing = self.source.list(SearchScope::Wide).await?;
-        let (look, lineage) =
-            (Look { context: self.context, database: self.database, number: self.number }, self.expected.lineage);
-        let names: Vec<ObjectName> = listing.objects.iter().map(|object| object.name).collect();
-        memory.rivals.observe(&names, lineage, Instant::now());
-        let listing =
-            if listing.origins.contains_key(&lineage) { listing } else { self.replace_origin(listing).await? };
-        let rivalry = look.rivalry(self.source, &listing, self.view, &memory.rivals).await;
-        memory.has_rival = rivalry.is_some();
-        if let Some(rivalry) = rivalry {
-            self.findings.problem(rivalry);
-        }
-        self.take(listing);
-        let head = look.head();
-        let newest = lost_by_cluster(&self.names(), self.expected.lineage, head);
+        let head = Look { context: self.context, database: self.database, number: self.number }.head();
+        let newest = lost_by_cluster(&self.names(), head);
         if newest > Txid::NONE {
             self.findings.problem(format!(
-                "it has txid {newest}, but the cluster only has txid {head}: its nodes were reset to an earlier state. \
-                 Until the next commit is uploaded, restore the newest state from here, not from the nodes"
+                "it has txid {newest}, but the cluster only has txid {head}: its nodes were reset to an earlier state, \
+                 or somebody else has stored that object. Restart the database's agent: it then says what to do"
             ));
         }
         self.look_again(memory).await?;
@@ -192,13 +177,12 @@ impl Visit<'_> {
         if lost_now.snapshot {
             self.replace_newest_snapshot().await?;
         }
-        let Expected { lineage, watermark, .. } = self.expected;
+        let Expected { watermark, .. } = self.expected;
         if watermark == Txid::NONE {
             // The cluster has not recorded an upload yet.
-        } else if self.prove(lineage, watermark, memory).await? {
+        } else if self.prove(watermark, memory).await? {
             self.findings.proven = watermark;
-            if let Some(problem) = integrity::check(self.context, self.database, self.number, lineage, watermark).await
-            {
+            if let Some(problem) = integrity::check(self.context, self.database, self.number, watermark).await {
                 self.findings.problem(problem);
             }
         } else {
@@ -206,9 +190,9 @@ impl Visit<'_> {
             self.wants_snapshot = true;
         }
         for _ in 0..EARLIER {
-            let Some((lineage, txid)) = self.pick(memory) else { break };
-            let is_proven = self.prove(lineage, txid, memory).await?;
-            if is_proven && lineage == self.expected.lineage {
+            let Some(txid) = self.pick(memory) else { break };
+            let is_proven = self.prove(txid, memory).await?;
+            if is_proven {
                 self.findings.proven = self.findings.proven.max(txid);
             }
         }
@@ -221,26 +205,27 @@ impl Visit<'_> {
     }
 
     async fn list(&mut self) -> Result<(), VerifyError> {
-        let listing = self.source.list(SearchScope::Wide).await?;
-        self.take(listing);
+        self.take(&self.context.backup(self.number, self.database).await?);
         Ok(())
     }
 
-    /// Keeps the objects of this cluster, and those of other lineages that they continue.
-    fn take(&mut self, listing: Listing) {
-        let borrowed = borrowed(&listing.objects, |lineage| self.view.is_own(lineage));
-        let objects = listing.objects.into_iter().enumerate();
-        let needed = objects.filter(|(index, it)| self.view.is_own(it.name.lineage) || borrowed.contains(index));
-        self.objects = needed.map(|(_, object)| object).collect();
+    /// Keeps the objects of the history.
+    fn take(&mut self, backup: &Backup) {
         // Objects that may be deleted at any moment are neither proven nor missed, unless they could be in the way of
         // an upload.
-        let view = self.context.replica.database(self.database);
-        let name = &self.context.destinations[self.number].named.name;
-        let progress = view.as_ref().and_then(|view| view.destinations.get(name));
-        let floors = progress.map(|progress| progress.floors.as_slice()).unwrap_or_default();
-        let Expected { lineage, watermark, .. } = self.expected;
-        let is_ahead = |name: &ObjectName| name.lineage == lineage && name.last > watermark;
-        self.objects.retain(|SourceObject { name, .. }| is_ahead(name) || !floors.iter().any(|it| is_below(it, name)));
+        let floors = self.floors();
+        self.expected.floor = self.expected.floor.max(Txid(floors.level_zero));
+        let kept = backup.history().filter(|it| it.name.last > self.expected.watermark || !is_below(&floors, &it.name));
+        let origin = self.source.describe().into();
+        self.objects = kept.map(|it| SourceObject::listed(&origin, it.name, it.size)).collect();
+        self.start = backup.timeline.spans().last().filter(|span| span.last.is_none()).map(|span| span.start);
+    }
+
+    /// The destination's floors by now.
+    fn floors(&self) -> v1::Floors {
+        let (view, named) =
+            (self.context.replica.database(self.database), &self.context.destinations[self.number].named);
+        view.and_then(|view| view.destinations.get(&named.name)?.floors).unwrap_or_default()
     }
 
     /// Checks the objects again that were damaged the last time.
@@ -256,13 +241,10 @@ impl Visit<'_> {
     /// Checks the next objects of level 0 that the cluster has not recorded yet. A new upload of the same window finds
     /// such an object there, and cannot succeed until it is intact, whether or not a chain leads to it.
     async fn look_ahead(&mut self, memory: &mut Memory) -> Result<(), VerifyError> {
-        let Expected { lineage, watermark, .. } = self.expected;
+        let Expected { watermark, .. } = self.expected;
         let mut ahead = self.names();
         ahead.retain(|name| {
-            name.level == Level::Log
-                && name.lineage == lineage
-                && name.last > watermark
-                && !memory.proven.contains(&name.to_string())
+            name.level == Level::Log && name.last > watermark && !memory.proven.contains(&name.to_string())
         });
         ahead.sort_by_key(|name| name.first);
         for name in ahead.into_iter().take(AHEAD) {
@@ -276,11 +258,11 @@ impl Visit<'_> {
     }
 
     /// Proves a state, and repairs whatever prevents that. Returns whether a chain leads there.
-    async fn prove(&mut self, lineage: Lineage, txid: Txid, memory: &mut Memory) -> Result<bool, VerifyError> {
+    async fn prove(&mut self, txid: Txid, memory: &mut Memory) -> Result<bool, VerifyError> {
         let mut doubted = BTreeSet::new();
         loop {
             let usable = |index: usize| !self.bad.contains(&self.objects[index].name.to_string());
-            let Ok(plan) = plan::plan(&self.objects, usable, lineage, None, Goal::Exactly(txid)) else {
+            let Ok(plan) = plan::plan(&self.objects, usable, None, Goal::Exactly(txid)) else {
                 return Ok(false);
             };
             let fault = match self.follow(&plan).await {
@@ -308,8 +290,10 @@ impl Visit<'_> {
                     if !is_gone || !doubted.insert(name.to_string()) {
                         return Err(error.into());
                     }
-                    // It is listed, but missing: it was lost just now, or the listing is stale.
-                    if let Err(cause) = self.replace(&name, Kind::Lost).await? {
+                    // It is listed, but missing: it has expired or was lost just now, or the listing is stale.
+                    if is_below(&self.floors(), &name) {
+                        self.list().await?;
+                    } else if let Err(cause) = self.replace(&name, Kind::Lost).await? {
                         self.findings.problem(format!("{name} is lost and could not be replaced: {cause}"));
                         self.list().await?;
                     }
@@ -322,8 +306,7 @@ impl Visit<'_> {
     /// read to their end.
     async fn follow(&self, plan: &Plan) -> Result<Vec<usize>, ChainFault> {
         if self.context.destinations[self.number].named.destination.encryption().is_none() {
-            let (replica, database) = (self.context.replica.clone(), self.database.clone());
-            let logged = move |lineage: Lineage, txid: Txid| replica.checksum_at(&database, lineage, txid);
+            let logged = |txid| self.repairer.logged(txid);
             return prove_chain(self.source, &self.objects, plan, &logged).await.map(|reached| reached.whole);
         }
         let mut whole = Vec::new();
@@ -347,33 +330,24 @@ impl Visit<'_> {
     }
 
     /// Picks a random state that can be restored, from an object that was not proven yet.
-    fn pick(&self, memory: &mut Memory) -> Option<(Lineage, Txid)> {
+    fn pick(&self, memory: &mut Memory) -> Option<Txid> {
         let usable = |index: usize| !self.bad.contains(&self.objects[index].name.to_string());
-        let lineages = self.objects.iter().map(|object| object.name.lineage);
-        let lineages: BTreeSet<Lineage> = lineages.filter(|lineage| self.view.is_own(*lineage)).collect();
-        let reaches: Vec<_> = lineages
-            .into_iter()
-            .flat_map(|lineage| {
-                plan::reachable(&self.objects, &usable, lineage).into_iter().map(move |it| (lineage, it))
-            })
-            .collect();
+        let reaches = plan::reachable(&self.objects, &usable);
         let is_new = |object: usize, memory: &Memory| !memory.proven.contains(&self.objects[object].name.to_string());
-        if memory.proven.len() > REMEMBERED || !reaches.iter().any(|(_, reach)| is_new(reach.object, memory)) {
+        if memory.proven.len() > REMEMBERED || !reaches.iter().any(|reach| is_new(reach.object, memory)) {
             memory.proven.clear();
         }
-        let mut new: Vec<_> = reaches.into_iter().filter(|(_, reach)| is_new(reach.object, memory)).collect();
+        let mut new: Vec<_> = reaches.into_iter().filter(|reach| is_new(reach.object, memory)).collect();
         // Objects that the cluster has not recorded yet come first, because a new upload of them cannot succeed until
         // they are intact.
-        let unpromised = |(lineage, reach): &(Lineage, plan::Reach)| {
-            *lineage == self.expected.lineage && *reach.txids.end() > self.expected.watermark
-        };
+        let unpromised = |reach: &plan::Reach| *reach.txids.end() > self.expected.watermark;
         if new.iter().any(unpromised) {
             new.retain(unpromised);
         }
-        let (lineage, reach) = new.get(usize::try_from(random::below(new.len() as u64)).ok()?)?;
+        let reach = new.get(usize::try_from(random::below(new.len() as u64)).ok()?)?;
         // It counts as proven now, whichever chain leads there.
         memory.proven.insert(self.objects[reach.object].name.to_string());
         let (first, last) = (reach.txids.start().0, reach.txids.end().0);
-        Some((*lineage, Txid(first + random::below(last - first + 1))))
+        Some(Txid(first + random::below(last - first + 1)))
     }
 }

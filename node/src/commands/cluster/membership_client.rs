@@ -13,8 +13,9 @@ use seawall_proto::v1::cluster_client::ClusterClient;
 use seawall_proto::v1::{self, change_membership_response, get_membership_response, remove_database_response};
 use tonic::{Code, Status};
 
+use crate::cluster_status::status_of;
 use crate::commands::client_args::Client;
-use crate::commands::cluster_call::{ClusterArgs, status_of};
+use crate::commands::cluster_call::ClusterArgs;
 use crate::commands::error::CommandError;
 
 /// How long one call may take; the cluster agrees on a step in that time.
@@ -106,7 +107,7 @@ impl MembershipClient {
     /// # Errors
     /// No node answers.
     pub(in crate::commands) async fn status(&self) -> Result<v1::GetStatusResponse, CommandError> {
-        status_of(&self.nodes, &self.client.options()).await
+        status_of(&self.nodes, &self.client.options()).await.map_err(|error| CommandError::failure(error.to_string()))
     }
 
     /// What each member has, and what operations would lead to.

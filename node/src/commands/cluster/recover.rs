@@ -1,7 +1,6 @@
 //! `seawall cluster recover`.
 
 mod backups;
-mod lockout;
 mod newest;
 
 use std::collections::BTreeMap;
@@ -11,19 +10,14 @@ use std::path::PathBuf;
 use clap::Args;
 use indicatif::BinaryBytes;
 use schemars::JsonSchema;
-use seawall_destination::NamedDestination;
 use seawall_host::{local, task};
-use seawall_proto::position::Lineage;
-use seawall_replica::consensus::{
-    ConfiguredNode, ConsensusOptions, RecoverError, Survivor, Taken, nodes_with_data, refound,
-};
+use seawall_replica::consensus::{ConfiguredNode, ConsensusOptions, RecoverError, Survivor, nodes_with_data, refound};
 use seawall_replica::membership::{Answer, Member, objection};
 use seawall_server::security::open_node;
 use serde::Serialize;
 
 use self::backups::Backups;
-use self::lockout::Lockout;
-use self::newest::{Heads, compare, newest_at};
+use self::newest::{Listing, compare, last_recovery};
 use crate::commands::cluster_call::table;
 use crate::commands::destination_args::read_identities;
 use crate::commands::error::CommandError;
@@ -31,10 +25,6 @@ use crate::commands::run::join;
 use crate::commands::used_destinations;
 use crate::commands::{print, print_json};
 use crate::config::{ClusterConfig, Machines, NodeConfig, load_cluster, process_environment};
-
-/// What to do about a destination that stands in the way.
-const REPAIR_OR_REMOVE: &str =
-    "Repair it, or remove it from the configuration and use another prefix when you add it again";
 
 /// Recover the cluster after losing a majority of the nodes for good: from one stopped node, or from the destinations.
 ///
@@ -152,29 +142,27 @@ impl RecoverArgs {
         if let Some(objection) = objection(survivor.raft_id(), survivor.last(), survivor.voters(), &answers) {
             return Err(CommandError::failure(format!("not recovered: {objection}")));
         }
-        let heads: Heads = survivor.heads().map(|(name, head)| (name.clone(), head.clone())).collect();
-        let destinations = config.destinations.iter();
-        let destinations = destinations.map(|config| seawall_destination::open(config, &process_environment));
-        let destinations: Vec<NamedDestination> =
-            destinations.collect::<Result<_, _>>().map_err(|error| CommandError::usage(error.to_string()))?;
-        // A directory that is not mounted must not pass for empty.
-        destinations.iter().filter(|it| survivor.has_used(&it.name)).for_each(|it| it.destination.mark_used());
-        let elsewhere = newest_at(&destinations).await?;
-        let databases = compare(&config, &heads, &elsewhere);
+        let mut destinations = Vec::new();
+        for wanted in &config.destinations {
+            let named = seawall_destination::open(wanted, &process_environment);
+            let named = named.map_err(|error| CommandError::usage(error.to_string()))?;
+            // A directory that is not mounted must not pass for empty.
+            if survivor.has_used(&named.name) {
+                named.destination.mark_used();
+            }
+            destinations.push((named.name, named.destination));
+        }
+        let (listings, failures) = Listing::all(destinations).await;
+        failures.iter().for_each(|failure| eprintln!("seawall: {failure}; it may have newer states than are shown"));
+        let databases = compare(&survivor, &listings);
         if !self.json {
             show(&config, &survivor, &answers, &databases)?;
         }
-        // A mark would create an unused directory, perhaps as root.
-        let in_use = destinations.iter().filter(|named| {
-            !named.destination.url().starts_with("file://")
-                || survivor.has_used(&named.name)
-                || elsewhere.keys().any(|(_, name)| *name == named.name)
-        });
-        let lockout = Lockout::find(in_use.collect(), survivor.cluster_uuid()).await?;
-        if lockout.has_earlier() {
+        let cluster = last_recovery(&listings, survivor.cluster_uuid());
+        if cluster != survivor.cluster_uuid() {
             eprintln!(
-                "seawall: the destinations show an earlier recovery of this cluster. If that was finished, this one \
-                 replaces it: its nodes must be shut down for good too"
+                "seawall: the destinations show an earlier recovery of this cluster. This one replaces it: \
+                 its nodes must be shut down for good too"
             );
         }
         if self.dry_run {
@@ -186,11 +174,9 @@ impl RecoverArgs {
             let others = if silent.is_empty() { &others } else { &silent };
             confirm(name, &others.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")).await?;
         }
-        let taken = elsewhere.into_iter().filter_map(|((database, destination), stored)| {
-            let last = stored.last_of(Lineage(heads.get(&database)?.lineage))?;
-            Some(Taken { database, destination, last })
-        });
-        lockout.recover(survivor, &taken.collect::<Vec<_>>()).await?;
+        let failure = |error: RecoverError| CommandError::failure(error.to_string());
+        let recovered = survivor.uuid_after(cluster).map_err(failure)?;
+        survivor.recover(recovered).await.map_err(failure)?;
         self.done(&config, databases)
     }
 
@@ -316,8 +302,7 @@ async fn confirm(cluster: &str, others: &str) -> Result<(), CommandError> {
     }
     print(&format!(
         "\nThese nodes must be shut down for good: {others}. If they still run, for example behind a network \
-         partition, they may acknowledge commits that this cluster will never have, and mix them with its own \
-         at destinations. They stop once they learn of the recovery."
+         partition, they may acknowledge commits that this cluster will never have. They stop once they learn of the recovery."
     ))?;
     let question = format!("To confirm, type the cluster's name, {cluster}: ");
     let answer = task::blocking(move || {

@@ -12,7 +12,7 @@ use seawall_node::consensus::{Consensus, Replica, StartError};
 use seawall_node::state::Applied;
 use seawall_node::store::log::LogOptions;
 use seawall_node::store::sled_kv::SledKv;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1;
 use seawall_proto::v1::command::Command;
 
@@ -72,7 +72,7 @@ fn with_too_many_images_open_a_node_closes_those_that_were_unused_for_longest() 
         cluster.claim();
         cluster.append();
         wait_for("a durable image", || {
-            images.get(&cluster.database, Lineage(1)).filter(|image| image.status().durable == Txid(cluster.txid))
+            images.get(&cluster.database, Incarnation(1)).filter(|image| image.status().durable == Txid(cluster.txid))
         });
         let open = || names.into_iter().filter(|name| is_open(name)).collect::<Vec<_>>().join(" ");
         wait_for(&format!("only {expected} to be open"), || (open() == expected).then_some(()));
@@ -274,7 +274,7 @@ fn a_node_far_behind_catches_up_by_a_snapshot() {
         cluster.nodes[behind].start();
         cluster.assert_everyone_has_all_of_it();
         let node = &cluster.nodes[behind];
-        let record = node.replica().segments(&name(), Lineage(1), before, 1).remove(0);
+        let record = node.replica().segments(&name(), Incarnation(1), before, 1).remove(0);
         node.block_on(node.replica().segment_bytes(&record)).unwrap().is_none()
     });
     assert!(came_by_a_snapshot, "the entries came by the log every time");
@@ -389,7 +389,7 @@ fn an_image_is_fetched_from_another_node_if_no_log_has_the_payload() {
     cluster.append();
     cluster.assert_everyone_has_all_of_it();
     let node = &cluster.nodes[damaged];
-    let record = node.replica().segments(&name(), Lineage(1), Txid(6), 1).remove(0);
+    let record = node.replica().segments(&name(), Incarnation(1), Txid(6), 1).remove(0);
     assert!(node.block_on(node.replica().segment_bytes(&record)).unwrap().is_none());
 }
 

@@ -17,7 +17,7 @@ use seawall_node::store::image_blobs::ImageBlobs;
 use seawall_node::store::sled_kv::SledKv;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, PageNumber, PageSize, Txid};
+use seawall_proto::position::{Incarnation, PageNumber, PageSize, Txid};
 use seawall_proto::segment::{SegmentEncoder, SegmentHeader, SegmentKind};
 use seawall_proto::v1;
 use seawall_proto::v1::command::Command;
@@ -130,7 +130,7 @@ impl Node {
     }
 
     pub fn segments(&self) -> Vec<SegmentRecord> {
-        self.replica().segments(&name(), Lineage(1), Txid(0), 100_000)
+        self.replica().segments(&name(), Incarnation(1), Txid(0), 100_000)
     }
 
     /// Changes a byte in the payload of each of these transactions in the node's log.
@@ -194,7 +194,6 @@ pub fn commit_time(txid: u64) -> i64 {
 pub fn payload(txid: u64) -> Bytes {
     let mut encoder = SegmentEncoder::new(SegmentHeader {
         page_size: PageSize::new(4096).unwrap(),
-        lineage: Lineage(1),
         first: Txid(txid),
         last: Txid(txid),
         checksum_before: Checksum(checksum(txid - 1)),
@@ -255,6 +254,7 @@ impl Cluster {
             database: self.database.to_string(),
             agent_id: 1,
             agent_label: "test".to_owned(),
+            incarnation: 1,
             ..v1::ClaimCommand::default()
         };
         let granted = wait_for("a claim", || {
@@ -262,7 +262,7 @@ impl Cluster {
             let judged = self.nodes[leader].replica().database(&self.database).map(|view| view.judged());
             let claim = v1::ClaimCommand { judged, ..claim.clone() };
             match self.propose(leader, Command::Claim(claim), Bytes::new(), Duration::from_secs(5)) {
-                Ok(Applied::Claimed { epoch, head }) => Some((epoch.0, head.txid)),
+                Ok(Applied::Claimed { epoch, head, .. }) => Some((epoch.0, head.txid)),
                 _ => None,
             }
         });
@@ -283,12 +283,11 @@ impl Cluster {
         };
         Command::Append(v1::AppendCommand {
             database: self.database.to_string(),
-            lineage: 1,
+            incarnation: 1,
             epoch: self.epoch,
             part: Some(part),
             payload_len: payload(txid).len() as u32,
             stream: 1,
-            time_ms: 0,
         })
     }
 
@@ -321,7 +320,7 @@ impl Cluster {
                 assert_eq!(record.checksum_after.0, checksum(txid));
             }
             let images = &node.running.as_ref().unwrap().images;
-            let image = wait_for("an image", || images.get(&name(), Lineage(1)));
+            let image = wait_for("an image", || images.get(&name(), Incarnation(1)));
             let folded = node.block_on(image.wait_folded(Txid(self.txid), TIMEOUT)).unwrap();
             assert_eq!(folded.position.checksum.0, checksum(folded.position.txid.0), "node {}", node.options.id);
             assert!(txid >= self.txid, "node {} lost what was acknowledged: {txid} of {}", node.options.id, self.txid);

@@ -11,7 +11,7 @@ use super::suite::{keeps_the_contract, large, lists_more_than_one_page, parts};
 use crate::support::encryption::{BothEnds, reader, writer};
 use crate::support::fanout_double::TestDestination;
 
-const NAME: &str = "app/@1/0/0000000000000001-0000000000000002-00000000000000ff.seg";
+const NAME: &str = "app/@0/0000000000000001-0000000000000002-00000002-00000000000000ff.seg";
 
 fn unpaced(_: u64) -> futures::future::BoxFuture<'static, ()> {
     Box::pin(async {})
@@ -48,7 +48,7 @@ async fn digests_tell_damage_without_an_identity_and_what_was_cut_off_is_replace
     let node = writer(Arc::new(store.clone()));
     assert!(matches!(node.create(NAME, parts(&["x"])).await, Err(DestinationError::Unavailable { .. })), "no key yet");
     assert_eq!(store.objects().len(), 0);
-    node.agree(Box::new(|_, _| Some(NameKey([7; 16]))));
+    node.agree(Box::new(|_| Some(NameKey([7; 16]))));
     assert_eq!(node.create(NAME, parts(&["content"])).await.unwrap(), Creation::Created);
     assert_eq!(node.verify(NAME, &unpaced).await.unwrap(), Sealed::Whole);
     let refused = node.read(NAME, 0, 10).await.unwrap_err();
@@ -89,7 +89,7 @@ async fn what_was_plain_before_stays_readable_and_who_does_not_encrypt_writes_no
     assert_eq!(listed, [NAME, &plain]);
     assert_eq!(both.read(&plain, 0, 100).await.unwrap(), "from before");
     let node = writer(Arc::new(store.clone()));
-    node.agree(Box::new(|_, _| Some(NameKey([7; 16]))));
+    node.agree(Box::new(|_| Some(NameKey([7; 16]))));
     assert_eq!(node.verify(&plain, &unpaced).await.unwrap(), Sealed::Plain);
     assert_eq!(reader(Arc::new(store.clone())).read(&plain, 0, 4).await.unwrap(), "from");
     let stranger = EncryptedDestination::to_read(Arc::new(store), None);

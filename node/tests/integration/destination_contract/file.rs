@@ -35,8 +35,8 @@ async fn temporary_files_of_a_crash_are_not_listed_and_go_when_they_are_old() {
     seawall_host::real::install();
     let directory = tempfile::tempdir().unwrap();
     let destination = FileDestination::new(directory.path());
-    destination.create("app/@1/0/a.seg", parts(&["x"])).await.unwrap();
-    let path = |name: &str| directory.path().join("app/@1/0").join(name);
+    destination.create("app/@0/a.seg", parts(&["x"])).await.unwrap();
+    let path = |name: &str| directory.path().join("app/@0").join(name);
     let hour = 3_600_000;
     let now = seawall_host::time::UnixMillis::now().0;
     let [old, young] = [25, 23].map(|hours| path(&format!(".b.seg.{:016x}.0123456789abcdef.tmp", now - hours * hour)));
@@ -45,7 +45,7 @@ async fn temporary_files_of_a_crash_are_not_listed_and_go_when_they_are_old() {
     let listed = destination.list("app/").await.unwrap();
     assert_eq!(listed.len(), 1, "{listed:?}");
     let next_life = FileDestination::new(directory.path());
-    assert_eq!(next_life.create("app/@1/0/b.seg", parts(&["whole"])).await.unwrap(), Creation::Created);
+    assert_eq!(next_life.create("app/@0/b.seg", parts(&["whole"])).await.unwrap(), Creation::Created);
     assert!(!old.exists(), "it would use space for ever");
     assert!(young.exists(), "another node may be writing it");
 }
@@ -105,7 +105,7 @@ async fn a_directory_that_vanished_is_not_recreated() {
     seawall_host::real::install();
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path().join("mount/backups");
-    let object = |number: u32| format!("app/@1/0/{number}.seg");
+    let object = |number: u32| format!("app/@0/{number}.seg");
     let first = FileDestination::new(&root);
     first.probe().await.unwrap();
     assert!(!directory.path().join("mount").exists(), "a probe creates nothing");

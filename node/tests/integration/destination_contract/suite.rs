@@ -76,7 +76,7 @@ pub async fn serves_one_writer(destination: &dyn Destination) {
 
 async fn creates_reads_lists_and_deletes(destination: &dyn Destination) {
     // Creation never overwrites.
-    let name = "app/@1/0/0000000000000001-0000000000000002-00000000000000ff.seg";
+    let name = "app/@0/0000000000000001-0000000000000002-00000002-00000000000000ff.seg";
     assert_eq!(destination.create(name, parts(&["ab", "", "cde"])).await.unwrap(), Creation::Created);
     assert_eq!(destination.create(name, parts(&["other"])).await.unwrap(), Creation::AlreadyExists);
     assert_eq!(destination.read(name, 0, 100).await.unwrap(), "abcde");
@@ -87,19 +87,19 @@ async fn creates_reads_lists_and_deletes(destination: &dyn Destination) {
     assert_eq!(destination.read(name, 5, 10).await.unwrap(), "");
     assert_eq!(destination.read(name, 99, 10).await.unwrap(), "");
     assert_eq!(destination.read(name, 2, 0).await.unwrap(), "");
-    let missing = destination.read("app/@1/0/none.seg", 0, 10).await;
+    let missing = destination.read("app/@0/none.seg", 0, 10).await;
     assert!(matches!(missing, Err(DestinationError::NotFound { .. })), "{missing:?}");
 
     // Listings are filtered by prefix, complete, and sorted.
-    for name in ["app/@1/snapshot/b", "app/sub/@1/0/c", "apple/@1/0/d", "app/@2/0/e", "app/@1/0/f"] {
+    for name in ["app/@0/more/b", "app/sub/@0/c", "apple/@0/d", "app/@2/e", "app/@0/f"] {
         assert_eq!(destination.create(name, parts(&["x"])).await.unwrap(), Creation::Created);
     }
-    assert_eq!(names(destination, "app/@1/").await, [name, "app/@1/0/f", "app/@1/snapshot/b"]);
-    assert_eq!(names(destination, "app/@").await, [name, "app/@1/0/f", "app/@1/snapshot/b", "app/@2/0/e"]);
-    assert_eq!(names(destination, "app/@1/sn").await, ["app/@1/snapshot/b"]);
+    assert_eq!(names(destination, "app/@0/").await, [name, "app/@0/f", "app/@0/more/b"]);
+    assert_eq!(names(destination, "app/@").await, [name, "app/@0/f", "app/@0/more/b", "app/@2/e"]);
+    assert_eq!(names(destination, "app/@0/mo").await, ["app/@0/more/b"]);
     assert_eq!(names(destination, "none/").await, Vec::<String>::new());
     assert_eq!(names(destination, "").await.len(), 6);
-    let sized = destination.list("app/@1/0/0").await.unwrap();
+    let sized = destination.list("app/@0/0").await.unwrap();
     let [ListedObject { name: listed, size: 5, modified: Some(modified) }] = &sized[..] else { panic!("{sized:?}") };
     assert_eq!(listed, name);
     // Wrong units or time zones are off by more.
@@ -107,8 +107,8 @@ async fn creates_reads_lists_and_deletes(destination: &dyn Destination) {
     assert!(age.abs() < 1_800_000, "{age} ms");
 
     // Deletion is idempotent.
-    destination.delete("app/@2/0/e").await.unwrap();
-    destination.delete("app/@2/0/e").await.unwrap();
+    destination.delete("app/@2/e").await.unwrap();
+    destination.delete("app/@2/e").await.unwrap();
     assert_eq!(names(destination, "app/@2/").await, Vec::<String>::new());
 
     // An object may be empty.

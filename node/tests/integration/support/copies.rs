@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use seawall_history::{Inode, Note};
 use seawall_host::local;
 use seawall_proto::FILE_NOTE;
-use seawall_proto::v1::FileNote;
 
 use super::application::{self, Contents};
-use super::{Cluster, stdout, wait_for};
+use super::{Advice, Cluster, options_to_start_with, stdout, wait_for, words};
 
 /// The seed of the application's commits.
 pub const SEED: u64 = 31;
@@ -36,8 +36,23 @@ pub fn duplicate(original: &Path, copy: PathBuf) -> PathBuf {
     copy
 }
 
-pub fn note_of(database: &Path) -> FileNote {
-    FileNote::from_attribute(local::attribute(database, FILE_NOTE))
+pub fn note_of(database: &Path) -> Note {
+    Note::from_attribute(local::attribute(database, FILE_NOTE))
+}
+
+pub fn set_note(database: &Path, note: &Note) {
+    local::set_attribute(database, FILE_NOTE, &note.to_attribute()).unwrap();
+}
+
+/// The txid in the note of `database`; 0 if it has none.
+pub fn noted_txid(database: &Path) -> u64 {
+    note_of(database).state.map_or(0, |state| state.txid().0)
+}
+
+/// The note of `database` as it was while its agent ran, and as a crash would have left it.
+pub fn note_in_use(database: &Path) -> Note {
+    let stat = local::stat(database).unwrap().unwrap();
+    Note { inode: Some(Inode { number: stat.identity.inode, created_ns: stat.created_ns }), ..note_of(database) }
 }
 
 /// Starts the agent with `database` after some more commits, and checks that the cluster follows it.
@@ -56,10 +71,28 @@ pub fn assert_refused(cluster: &mut Cluster, database: &Path) -> String {
     let mut error = String::new();
     wait_for("the refusal", TIMEOUT, || {
         error = cluster.sync("app", "quorum", "1s").unwrap_err();
-        error.contains("is not shipped")
+        error.contains("does not continue the newest state")
     });
     cluster.take_agent().kill();
     error
+}
+
+/// Follows the advice in the `refusal` of `database` that takes the backup's state, which has so many `commits`.
+pub fn take_the_backup(cluster: &mut Cluster, database: &Path, refusal: &str, commits: i64) {
+    let advice = Advice::of(refusal);
+    advice.restore(cluster.directory.path());
+    assert_eq!(application::read_commits(database), commits);
+    application::write(database, SEED, Some(1));
+    cluster.start_agent_with(&words(&advice.then));
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    compare(cluster, database);
+}
+
+/// Follows the advice that keeps the file's state.
+pub fn keep_the_file(cluster: &mut Cluster, database: &Path, refusal: &str) {
+    cluster.start_agent_with(&words(&Advice::of(refusal).keep));
+    cluster.sync_until_done("app", "all", TIMEOUT);
+    compare(cluster, database);
 }
 
 /// Checks that the cluster's destinations restore exactly what the application has.
@@ -78,13 +111,13 @@ pub fn mount(original: &Path, snapshot: &Path, name: &str) -> PathBuf {
     let mounted = original.with_file_name(name);
     fs::hard_link(original, &mounted).unwrap();
     let mounted = duplicate(snapshot, mounted);
-    assert_eq!(note_of(&mounted).inode, local::stat(&mounted).unwrap().unwrap().identity.inode);
+    assert!(note_of(&mounted).inode.is_none_or(|noted| Some(noted) == note_in_use(&mounted).inode));
     mounted
 }
 
 /// Loses the cluster, and begins another with `database` while the directory of the destination "one" is not mounted,
-/// and "two" is empty. Returns what a restore from "one" does after it is back.
-pub fn restore_after_a_blind_start(cluster: &mut Cluster, database: &Path) -> Result<PathBuf, String> {
+/// and "two" is empty. Then "one" comes back.
+pub fn start_blind(cluster: &mut Cluster, database: &Path) {
     cluster.lose_nodes();
     fs::create_dir(cluster.path("away")).unwrap();
     for name in ["one", "two"] {
@@ -98,6 +131,25 @@ pub fn restore_after_a_blind_start(cluster: &mut Cluster, database: &Path) -> Re
     cluster.sync_until_done("app", "quorum", TIMEOUT);
     fs::create_dir(cluster.path("mount")).unwrap();
     fs::rename(cluster.path("away"), cluster.path("mount/point")).unwrap();
-    cluster.sync_until_done("app", "all", TIMEOUT);
-    cluster.restore(&format!("file://{}/app", cluster.path("mount/point/one").display()), &[])
+}
+
+/// The number of commits that "one" restores after [`start_blind`].
+pub fn commits_at_the_mount(cluster: &Cluster) -> i64 {
+    let source = format!("file://{}/app", cluster.path("mount/point/one").display());
+    application::read_commits(&cluster.restore(&source, &[]).unwrap())
+}
+
+/// Checks that "one" keeps its `commits` after [`start_blind`], until the advice replaces them with `database`.
+pub fn assert_the_mount_needs_a_choice(cluster: &mut Cluster, database: &Path, commits: i64) {
+    let mut error = String::new();
+    wait_for("the refusal", TIMEOUT, || {
+        error = cluster.sync("app", "all", "10s").unwrap_err();
+        error.contains("--make-newest")
+    });
+    assert!(cluster.status().unwrap()["summary"].as_str().unwrap().contains("--make-newest"));
+    assert_eq!(commits_at_the_mount(cluster), commits);
+    cluster.take_agent().terminate(TIMEOUT);
+    cluster.start_agent_with(&words(&options_to_start_with(&error)));
+    wait_for("the choice", TIMEOUT, || cluster.sync("app", "all", "10s").is_ok());
+    assert_eq!(commits_at_the_mount(cluster), application::read_commits(database));
 }

@@ -32,7 +32,7 @@ pub struct BothEnds {
 impl BothEnds {
     pub fn new(store: Arc<dyn Destination>) -> Self {
         let writer = writer(Arc::clone(&store));
-        writer.agree(Box::new(|_, _| Some(NameKey([7; 16]))));
+        writer.agree(Box::new(|_| Some(NameKey([7; 16]))));
         Self { writer, reader: reader(store) }
     }
 }

@@ -1,5 +1,6 @@
 //! Real processes for tests: nodes, agents, an application, and commands.
 
+mod advice;
 pub mod application;
 mod cluster;
 pub mod copies;
@@ -15,6 +16,7 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+pub use advice::{Advice, options_to_start_with, words};
 pub use cluster::{Cluster, Security};
 
 /// The arguments that make this program run only one test. `module` is the `module_path!()` of that test. The caller

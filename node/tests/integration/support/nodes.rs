@@ -131,10 +131,9 @@ impl Cluster {
         if head.txid >= last {
             return true;
         }
-        let history = &History { lineage: head.lineage, states: history.states.clone() };
         let open = v1::AppendOpen {
             database: "app".to_owned(),
-            lineage: head.lineage,
+            incarnation: head.incarnation,
             epoch: granted.epoch,
             agent_id: last,
             database_bytes: 0,

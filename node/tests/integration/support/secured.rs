@@ -203,10 +203,10 @@ impl Caller {
     pub async fn open_append(&self, database: &str) -> tonic::Streaming<v1::AppendResponse> {
         let claimed = self.claim(database).await.unwrap().outcome;
         let Some(v1::claim_response::Outcome::Granted(granted)) = claimed else { panic!("{claimed:?}") };
-        let lineage = granted.head.unwrap().lineage;
+        let incarnation = granted.head.unwrap().incarnation;
         let open = v1::AppendOpen {
             database: database.to_owned(),
-            lineage,
+            incarnation,
             epoch: granted.epoch,
             agent_id: 7,
             database_bytes: 0,

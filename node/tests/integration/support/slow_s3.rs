@@ -97,7 +97,11 @@ fn serve(shared: &Shared, stream: TcpStream) -> Option<()> {
             continue;
         }
         let key = path.split('?').next()?.strip_prefix("/b/")?.replace("%40", "@");
-        let bytes = shared.objects.lock().get(&key)?.clone();
+        let Some(bytes) = shared.objects.lock().get(&key).cloned() else {
+            let body = "<Error><Code>NoSuchKey</Code></Error>";
+            write!(writer, "HTTP/1.1 404 Not Found\r\nContent-Length: {}\r\n\r\n{body}", body.len()).ok()?;
+            continue;
+        };
         let now = shared.now.fetch_add(1, Ordering::Relaxed) + 1;
         shared.most.fetch_max(now, Ordering::Relaxed);
         std::thread::sleep(Duration::from_millis(shared.delay_ms.load(Ordering::Relaxed)));

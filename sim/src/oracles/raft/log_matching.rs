@@ -97,9 +97,9 @@ mod tests {
         let mut altered = node_at(2, 1, 6);
         altered.entries[3].hash ^= 1;
         assert!(check(&mut oracle, 2, &altered).unwrap_err().text.contains("1-1-4 is"));
-        let mut forked = node_at(2, 1, 6);
-        forked.entries[3] = entry(2, 2, 4);
-        assert!(check(&mut oracle, 2, &forked).unwrap_err().text.contains("1-1-5 follows 2-2-4"));
+        let mut diverged = node_at(2, 1, 6);
+        diverged.entries[3] = entry(2, 2, 4);
+        assert!(check(&mut oracle, 2, &diverged).unwrap_err().text.contains("1-1-5 follows 2-2-4"));
         let mut purged = node_at(2, 1, 6);
         purged.purged = Some(id(9, 9, 3));
         purged.entries.retain(|entry| entry.id.index > 3);

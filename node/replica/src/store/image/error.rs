@@ -4,7 +4,7 @@ use std::io;
 
 use seawall_proto::position::Txid;
 
-/// Why an operation on an image failed. `image` is `database@lineage`.
+/// Why an operation on an image failed. `image` is the name of its database.
 #[derive(Debug, thiserror::Error)]
 pub enum ImageError {
     /// The disk returned an error.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use seawall_host::disk::{self, File, OpenMode};
 use seawall_host::task;
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Lineage, PageNumber, PageSize};
+use seawall_proto::position::{PageNumber, PageSize};
 use seawall_proto::version::refuse_newer;
 
 use super::frozen::Part;
@@ -27,10 +27,10 @@ pub(super) struct Files {
 
 /// Reads `meta`. A missing file stands for an empty image, a damaged one for a quarantined image. One of a newer version
 /// is an error.
-pub(super) async fn read_meta(directory: &Path, lineage: Lineage) -> io::Result<Meta> {
+pub(super) async fn read_meta(directory: &Path) -> io::Result<Meta> {
     let path = directory.join("meta");
     if !disk::exists(&path).await? {
-        return Ok(Meta::empty(lineage));
+        return Ok(Meta::empty());
     }
     let bytes = disk::read_file(&path, MAX_META_BYTES).await;
     let meta = match &bytes {
@@ -41,10 +41,9 @@ pub(super) async fn read_meta(directory: &Path, lineage: Lineage) -> io::Result<
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Err("the meta file is too long"),
         Err(_) => return Err(bytes.err().unwrap_or_else(|| io::Error::other("unreadable"))),
     };
-    let damaged = |reason: &str| Meta { quarantined: Some(reason.to_owned()), ..Meta::empty(lineage) };
+    let damaged = |reason: &str| Meta { quarantined: Some(reason.to_owned()), ..Meta::empty() };
     Ok(match meta {
-        Ok(meta) if meta.position.lineage == lineage => meta,
-        Ok(_) => damaged("the meta file belongs to another lineage"),
+        Ok(meta) => meta,
         Err(reason) => damaged(reason),
     })
 }

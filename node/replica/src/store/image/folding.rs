@@ -67,7 +67,7 @@ impl Shared {
         mut bytes: impl Stream<Item = io::Result<Bytes>> + Send + Unpin,
     ) -> Result<Loaded, ImageError> {
         let files = self.io(Files::open(&self.directory, generation).await)?;
-        let mut working = Working::new(&Meta::empty(self.lineage), Vec::new());
+        let mut working = Working::new(&Meta::empty(), Vec::new());
         let mut decoder = SegmentDecoder::new();
         loop {
             let (back, result) =

@@ -11,7 +11,7 @@ use futures::Stream;
 use parking_lot::Mutex;
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use tokio::sync::{Notify, OnceCell};
 
 use super::common::Common;
@@ -37,31 +37,42 @@ impl Image {
     /// Opens the image in `directory`, which exists.
     pub(super) async fn open(
         database: DatabaseName,
-        lineage: Lineage,
+        incarnation: Incarnation,
         directory: PathBuf,
         common: Arc<Common>,
     ) -> io::Result<Self> {
-        let mut meta = files::read_meta(&directory, lineage).await?;
+        let mut meta = files::read_meta(&directory).await?;
         frozen::remove_left(&directory).await?;
         if meta.quarantined.is_none() || meta.generation > 0 {
             files::remove_other_generations(&directory, meta.generation).await?;
         } else {
             meta.generation = files::newest_generation(&directory).await?;
         }
-        Ok(Self::new(database, lineage, directory, common, meta))
+        Ok(Self::new(database, incarnation, directory, common, meta))
     }
 
     /// Creates an empty image. Its `directory` does not exist yet.
-    pub(super) fn create(database: DatabaseName, lineage: Lineage, directory: PathBuf, common: Arc<Common>) -> Self {
-        Self::new(database, lineage, directory, common, Meta::empty(lineage))
+    pub(super) fn create(
+        database: DatabaseName,
+        incarnation: Incarnation,
+        directory: PathBuf,
+        common: Arc<Common>,
+    ) -> Self {
+        Self::new(database, incarnation, directory, common, Meta::empty())
     }
 
-    fn new(database: DatabaseName, lineage: Lineage, directory: PathBuf, common: Arc<Common>, meta: Meta) -> Self {
+    fn new(
+        database: DatabaseName,
+        incarnation: Incarnation,
+        directory: PathBuf,
+        common: Arc<Common>,
+        meta: Meta,
+    ) -> Self {
         let status = status_of(&meta, None);
         let shared = Shared {
             is_named: OnceCell::new(),
             database,
-            lineage,
+            incarnation,
             directory,
             state: tokio::sync::Mutex::new(State { meta, loaded: None }),
             readers: Readers::default(),
@@ -79,9 +90,9 @@ impl Image {
         &self.shared.database
     }
 
-    /// The lineage of the database.
-    pub fn lineage(&self) -> Lineage {
-        self.shared.lineage
+    /// The incarnation of the database.
+    pub fn incarnation(&self) -> Incarnation {
+        self.shared.incarnation
     }
 
     /// The current state.
@@ -210,7 +221,7 @@ impl Image {
         let _importing = shared.importing.lock().await;
         let mut state = shared.state.lock().await;
         let generation = shared.next_generation(&state.meta).await?;
-        shared.replace(&mut state, Meta { generation, ..Meta::empty(shared.lineage) }, None).await
+        shared.replace(&mut state, Meta { generation, ..Meta::empty() }, None).await
     }
 
     /// See [`super::ImageStore::import`].

@@ -1,15 +1,15 @@
 //! What an image's files contain, in a small separate file that is replaced atomically.
 //!
-//! Little-endian: magic `SWIMAGE1`, generation u64, lineage u64, txid u64, checksum u64, reach u64, commit time i64,
+//! Little-endian: magic `SWIMAGE1`, generation u64, txid u64, checksum u64, reach u64, commit time i64,
 //! page size u32 (0: none yet), page count u32, length of the quarantine's reason u16 (0: not quarantined), that reason
 //! in UTF-8, CRC32C u32 of all before.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use seawall_proto::checksum::{Checksum, is_intact};
-use seawall_proto::position::{Lineage, PageSize, Position, Txid};
+use seawall_proto::position::{PageSize, Position, Txid};
 
 pub(super) const MAGIC: &[u8; 8] = b"SWIMAGE1";
-const FIXED_BYTES: usize = 8 * 7 + 4 * 2 + 2;
+const FIXED_BYTES: usize = 8 * 6 + 4 * 2 + 2;
 const MAX_REASON_BYTES: usize = 1000;
 
 /// The largest `meta` file.
@@ -32,10 +32,10 @@ pub(super) struct Meta {
 
 impl Meta {
     /// The empty database.
-    pub(super) fn empty(lineage: Lineage) -> Self {
+    pub(super) fn empty() -> Self {
         Self {
             generation: 0,
-            position: Position { lineage, ..Position::default() },
+            position: Position::default(),
             reach: Txid::NONE,
             commit_time_ms: 0,
             page_size: None,
@@ -52,7 +52,6 @@ impl Meta {
         let mut out = BytesMut::with_capacity(FIXED_BYTES + reason.len() + 12);
         out.put_slice(MAGIC);
         out.put_u64_le(self.generation);
-        out.put_u64_le(self.position.lineage.0);
         out.put_u64_le(self.position.txid.0);
         out.put_u64_le(self.position.checksum.0);
         out.put_u64_le(self.reach.0);
@@ -77,7 +76,6 @@ impl Meta {
         }
         let mut body = &body[MAGIC.len()..];
         let generation = body.get_u64_le();
-        let lineage = Lineage(body.get_u64_le());
         let txid = Txid(body.get_u64_le());
         let checksum = Checksum(body.get_u64_le());
         let reach = Txid(body.get_u64_le());
@@ -94,7 +92,7 @@ impl Meta {
         let reason = std::str::from_utf8(body).map_err(|_| "the meta file's reason is not text")?;
         Ok(Self {
             generation,
-            position: Position { lineage, txid, checksum },
+            position: Position { txid, checksum },
             reach,
             commit_time_ms,
             page_size,
@@ -111,11 +109,11 @@ mod tests {
     use super::*;
 
     fn meta() -> impl Strategy<Value = Meta> {
-        let numbers = (any::<[u64; 4]>(), 0..1000_u64, any::<i64>(), any::<u32>());
+        let numbers = (any::<[u64; 3]>(), 0..1000_u64, any::<i64>(), any::<u32>());
         (numbers, proptest::option::of(9..=16_u32), proptest::option::of("[a-zü]{1,40}")).prop_map(
-            |(([generation, lineage, txid, checksum], ahead, commit_time_ms, page_count), shift, quarantined)| Meta {
+            |(([generation, txid, checksum], ahead, commit_time_ms, page_count), shift, quarantined)| Meta {
                 generation,
-                position: Position { lineage: Lineage(lineage), txid: Txid(txid), checksum: Checksum(checksum) },
+                position: Position { txid: Txid(txid), checksum: Checksum(checksum) },
                 reach: Txid(txid.saturating_add(ahead)),
                 commit_time_ms,
                 page_size: shift.map(|shift| PageSize::new(1 << shift).unwrap()),
@@ -140,7 +138,7 @@ mod tests {
 
     #[test]
     fn a_long_reason_is_cut_at_a_character() {
-        let meta = Meta { quarantined: Some("ü".repeat(600)), ..Meta::empty(Lineage(1)) };
+        let meta = Meta { quarantined: Some("ü".repeat(600)), ..Meta::empty() };
         let bytes = meta.encode();
         assert!(bytes.len() <= MAX_META_BYTES);
         assert_eq!(Meta::decode(&bytes).unwrap().quarantined, Some("ü".repeat(500)));

@@ -1,19 +1,19 @@
-//! Names of image directories: `<database>/@<lineage>`, with `/` of a database's name written as `+`, so that each
+//! Names of image directories: `<database>/@<incarnation>`, with `/` of a database's name written as `+`, so that each
 //! database is one directory whatever its name holds.
 
 use std::path::{Path, PathBuf};
 
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::Lineage;
+use seawall_proto::position::Incarnation;
 
 /// The directory of a database below `root`.
 pub(super) fn database_directory(root: &Path, database: &DatabaseName) -> PathBuf {
     root.join(database.as_str().replace('/', "+"))
 }
 
-/// The directory of a lineage below `root`.
-pub(super) fn image_directory(root: &Path, database: &DatabaseName, lineage: Lineage) -> PathBuf {
-    database_directory(root, database).join(format!("@{lineage}"))
+/// The directory of an incarnation below `root`.
+pub(super) fn image_directory(root: &Path, database: &DatabaseName, incarnation: Incarnation) -> PathBuf {
+    database_directory(root, database).join(format!("@{incarnation}"))
 }
 
 /// The database that has a directory with this name, if there can be one.
@@ -21,9 +21,9 @@ pub(super) fn parse_database(name: &str) -> Option<DatabaseName> {
     if name.contains('/') { None } else { name.replace('+', "/").parse().ok() }
 }
 
-/// The lineage that has a directory with this name, if there can be one.
-pub(super) fn parse_lineage(name: &str) -> Option<Lineage> {
-    name.strip_prefix('@')?.parse().ok()
+/// The incarnation that has a directory with this name, if there can be one.
+pub(super) fn parse_incarnation(name: &str) -> Option<Incarnation> {
+    u64::from_str_radix(name.strip_prefix('@')?, 16).ok().map(Incarnation).filter(|it| name == format!("@{it}"))
 }
 
 #[cfg(test)]
@@ -45,10 +45,10 @@ mod tests {
     }
 
     #[test]
-    fn only_the_spelling_written_is_a_lineage() {
-        assert_eq!(parse_lineage("@12"), Some(Lineage(12)));
+    fn only_the_spelling_written_is_an_incarnation() {
+        assert_eq!(parse_incarnation("@12"), Some(Incarnation(0x12)));
         for name in ["12", "@", "@01", "@+1", "@1.old", "@-1"] {
-            assert_eq!(parse_lineage(name), None, "{name:?}");
+            assert_eq!(parse_incarnation(name), None, "{name:?}");
         }
     }
 }

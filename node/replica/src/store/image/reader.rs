@@ -129,14 +129,13 @@ impl ImageReader {
     /// Errors of the stream: [`ImageError::Quarantined`] if a page does not match its hash (which quarantines the
     /// image), [`ImageError::ReaderExpired`], [`ImageError::Io`].
     pub fn snapshot(self) -> SegmentStream {
-        let lineage = self.manifest().position.lineage;
-        snapshot::stream(self, Position { lineage, ..Position::default() })
+        snapshot::stream(self, Position::default())
     }
 
     /// The last version of every page changed after `after`, as a squashed segment that continues `after`. Otherwise
     /// like [`ImageReader::snapshot`].
     ///
-    /// The stream fails with [`ImageError::Segment`] if `after` is not an earlier position of the same lineage.
+    /// The stream fails with [`ImageError::Segment`] if `after` is not an earlier position.
     pub fn changes_since(self, after: Position) -> SegmentStream {
         snapshot::stream(self, after)
     }

@@ -10,7 +10,7 @@ use seawall_host::disk;
 use seawall_host::probe::{mutant, sometimes};
 use seawall_host::time::Instant;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::Lineage;
+use seawall_proto::position::Incarnation;
 use tokio::sync::{Notify, OnceCell};
 
 use super::common::{Common, Share};
@@ -23,7 +23,7 @@ use super::{ImageError, ImageStatus};
 /// What all handles of an image share.
 pub(super) struct Shared {
     pub(super) database: DatabaseName,
-    pub(super) lineage: Lineage,
+    pub(super) incarnation: Incarnation,
     pub(super) directory: PathBuf,
     /// Set once the name of the directory is durable. A directory that existed at the start may not have been synced.
     pub(super) is_named: OnceCell<()>,
@@ -84,7 +84,7 @@ pub(super) struct Loaded {
 impl Shared {
     /// The name for messages.
     pub(super) fn name(&self) -> String {
-        format!("{}@{}", self.database, self.lineage)
+        self.database.to_string()
     }
 
     pub(super) fn io<T>(&self, result: io::Result<T>) -> Result<T, ImageError> {
@@ -234,7 +234,7 @@ impl Shared {
     /// Quarantines the image, and returns the error that says so.
     pub(super) async fn quarantine(&self, state: &mut State, reason: String) -> ImageError {
         sometimes("image quarantined");
-        tracing::error!(database = %self.database, lineage = %self.lineage, reason, "an image is quarantined");
+        tracing::error!(database = %self.database, incarnation = %self.incarnation, reason, "an image is quarantined");
         metrics::counter!("seawall_image_quarantines_total", "database" => self.database.to_string()).increment(1);
         state.loaded = None;
         state.meta.quarantined = Some(reason.clone());

@@ -28,13 +28,12 @@ pub(super) fn stream(reader: ImageReader, after: Position) -> SegmentStream {
     let manifest = reader.manifest();
     let header = SegmentHeader {
         page_size: manifest.page_size,
-        lineage: manifest.position.lineage,
         first: after.txid.next(),
         last: manifest.position.txid,
         checksum_before: after.checksum,
         kind: SegmentKind::Squashed,
     };
-    if after.lineage != manifest.position.lineage || after.txid >= manifest.position.txid {
+    if after.txid >= manifest.position.txid {
         let error = reader.segment_error(format!("{after} is not before {}", manifest.position));
         return stream::iter([Err(error)]).boxed();
     }

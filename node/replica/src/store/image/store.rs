@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use seawall_host::disk;
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, PageSize, Position, Txid};
+use seawall_proto::position::{Incarnation, PageSize, Position, Txid};
 use tokio::sync::Notify;
 
 use super::common::Common;
@@ -86,7 +86,7 @@ struct Shared {
     root: PathBuf,
     options: ImageOptions,
     common: Arc<Common>,
-    images: Mutex<BTreeMap<(DatabaseName, Lineage), Image>>,
+    images: Mutex<BTreeMap<(DatabaseName, Incarnation), Image>>,
     /// Held while an image is created or removed.
     changing: tokio::sync::Mutex<()>,
     /// Notified when there is a new image.
@@ -105,7 +105,7 @@ impl ImageStore {
         let databases = directories.filter_map(|entry| name::parse_database(&entry.name));
         let opening: Vec<_> = databases.map(|database| open_images(&root, database, &common)).collect();
         let opened: Vec<Vec<Image>> = stream::iter(opening).buffer_unordered(OPENED_AT_ONCE).try_collect().await?;
-        let images = opened.into_iter().flatten().map(|image| ((image.database().clone(), image.lineage()), image));
+        let images = opened.into_iter().flatten().map(|image| ((image.database().clone(), image.incarnation()), image));
         let images = images.collect();
         let changing = tokio::sync::Mutex::new(());
         Ok(Self {
@@ -125,37 +125,37 @@ impl ImageStore {
         &self.shared.options
     }
 
-    /// The image of a database's lineage, if there is one.
-    pub fn get(&self, database: &DatabaseName, lineage: Lineage) -> Option<Image> {
-        self.shared.images.lock().get(&(database.clone(), lineage)).cloned()
+    /// The image of a database's incarnation, if there is one.
+    pub fn get(&self, database: &DatabaseName, incarnation: Incarnation) -> Option<Image> {
+        self.shared.images.lock().get(&(database.clone(), incarnation)).cloned()
     }
 
-    /// The image of a database's lineage, or a new empty one. That has no files until something is folded into it.
-    pub async fn get_or_create(&self, database: &DatabaseName, lineage: Lineage) -> Image {
-        if let Some(image) = self.get(database, lineage) {
+    /// The image of a database's incarnation, or a new empty one. That has no files until something is folded into it.
+    pub async fn get_or_create(&self, database: &DatabaseName, incarnation: Incarnation) -> Image {
+        if let Some(image) = self.get(database, incarnation) {
             return image;
         }
         let _changing = self.shared.changing.lock().await;
-        if let Some(image) = self.get(database, lineage) {
+        if let Some(image) = self.get(database, incarnation) {
             return image;
         }
-        let directory = name::image_directory(&self.shared.root, database, lineage);
-        let image = Image::create(database.clone(), lineage, directory, Arc::clone(&self.shared.common));
-        self.shared.images.lock().insert((database.clone(), lineage), image.clone());
+        let directory = name::image_directory(&self.shared.root, database, incarnation);
+        let image = Image::create(database.clone(), incarnation, directory, Arc::clone(&self.shared.common));
+        self.shared.images.lock().insert((database.clone(), incarnation), image.clone());
         self.shared.common.is_used(database);
         self.shared.created.notify_waiters();
         image
     }
 
-    /// Reads the image of a database's lineage once it is folded to `txid` or beyond, for as long as its size requires.
-    /// The state that is read may be newer.
+    /// Reads the image of a database's incarnation once it is folded to `txid` or beyond, for as long as its size
+    /// requires. The state that is read may be newer.
     ///
     /// # Errors
     /// [`ImageError::Behind`] or [`ImageError::Recovering`] if `timeout` passed first, or as [`Image::reader`].
     pub async fn reader_from(
         &self,
         database: &DatabaseName,
-        lineage: Lineage,
+        incarnation: Incarnation,
         txid: Txid,
         timeout: Duration,
     ) -> Result<ImageReader, ImageError> {
@@ -163,11 +163,11 @@ impl ImageStore {
         let image = loop {
             let mut created = std::pin::pin!(self.shared.created.notified());
             created.as_mut().enable();
-            if let Some(image) = self.get(database, lineage) {
+            if let Some(image) = self.get(database, incarnation) {
                 break image;
             }
             if time::timeout_at(deadline, created).await.is_err() {
-                let image = format!("{database}@{lineage}");
+                let image = database.to_string();
                 return Err(ImageError::Behind { image, folded: Txid::NONE, wanted: txid });
             }
         };
@@ -200,14 +200,14 @@ impl ImageStore {
         self.shared.common.taken().1.saturating_sub(self.shared.options.open_images)
     }
 
-    /// The lineages for which a database has images.
-    pub(crate) fn lineages(&self, database: &DatabaseName) -> Vec<Lineage> {
+    /// The incarnations for which a database has images.
+    pub(crate) fn incarnations(&self, database: &DatabaseName) -> Vec<Incarnation> {
         let images = self.shared.images.lock();
-        let all = (database.clone(), Lineage(0))..=(database.clone(), Lineage(u64::MAX));
-        images.range(all).map(|((_, lineage), _)| *lineage).collect()
+        let all = (database.clone(), Incarnation(0))..=(database.clone(), Incarnation(u64::MAX));
+        images.range(all).map(|((_, incarnation), _)| *incarnation).collect()
     }
 
-    /// Every image, ordered by name and lineage.
+    /// Every image, ordered by name and incarnation.
     pub fn images(&self) -> Vec<Image> {
         self.shared.images.lock().values().cloned().collect()
     }
@@ -220,17 +220,17 @@ impl ImageStore {
     pub async fn export(
         &self,
         database: &DatabaseName,
-        lineage: Lineage,
+        incarnation: Incarnation,
         limit: Duration,
     ) -> Result<(ImageManifest, SegmentStream), ImageError> {
-        let image = self.get(database, lineage);
-        let image = image.ok_or_else(|| ImageError::Empty { image: format!("{database}@{lineage}") })?;
+        let image = self.get(database, incarnation);
+        let image = image.ok_or_else(|| ImageError::Empty { image: database.to_string() })?;
         let reader = image.reader(limit).await?;
         Ok((reader.manifest(), reader.snapshot()))
     }
 
-    /// Imports a snapshot segment as the image of `database`. It replaces the image of that lineage, unless that one is
-    /// sound and newer. The old image stays untouched until all of the new one is verified and durable. Then its
+    /// Imports a snapshot segment as the image of `database`. It replaces the image of that incarnation, unless that
+    /// one is sound and newer. The old image stays untouched until all of the new one is verified and durable. Then its
     /// readers have to start over.
     ///
     /// # Errors
@@ -238,10 +238,11 @@ impl ImageStore {
     pub async fn import(
         &self,
         database: &DatabaseName,
+        incarnation: Incarnation,
         expected: ImageManifest,
         bytes: impl Stream<Item = io::Result<Bytes>> + Send + Unpin,
     ) -> Result<Image, ImageError> {
-        let image = self.get_or_create(database, expected.position.lineage).await;
+        let image = self.get_or_create(database, incarnation).await;
         image.import(expected, bytes).await?;
         Ok(image)
     }
@@ -250,23 +251,23 @@ impl ImageStore {
     ///
     /// # Errors
     /// [`ImageError::Io`].
-    pub async fn remove(&self, database: &DatabaseName, lineage: Lineage) -> Result<(), ImageError> {
+    pub async fn remove(&self, database: &DatabaseName, incarnation: Incarnation) -> Result<(), ImageError> {
         let _changing = self.shared.changing.lock().await;
         let is_last = {
             let mut images = self.shared.images.lock();
-            if images.remove(&(database.clone(), lineage)).is_none() {
+            if images.remove(&(database.clone(), incarnation)).is_none() {
                 return Ok(());
             }
-            let all = (database.clone(), Lineage(0))..=(database.clone(), Lineage(u64::MAX));
+            let all = (database.clone(), Incarnation(0))..=(database.clone(), Incarnation(u64::MAX));
             images.range(all).next().is_none()
         };
         let directory = match is_last {
             true => name::database_directory(&self.shared.root, database),
-            false => name::image_directory(&self.shared.root, database, lineage),
+            false => name::image_directory(&self.shared.root, database, incarnation),
         };
         let removed =
             async { if disk::exists(&directory).await? { disk::remove_directory(&directory).await } else { Ok(()) } };
-        removed.await.map_err(|source| ImageError::Io { image: format!("{database}@{lineage}"), source })
+        removed.await.map_err(|source| ImageError::Io { image: database.to_string(), source })
     }
 }
 
@@ -274,9 +275,9 @@ impl ImageStore {
 async fn open_images(root: &Path, database: DatabaseName, common: &Arc<Common>) -> io::Result<Vec<Image>> {
     let mut images = Vec::new();
     for entry in disk::list(&name::database_directory(root, &database)).await? {
-        let Some(lineage) = name::parse_lineage(&entry.name).filter(|_| entry.is_directory) else { continue };
-        let directory = name::image_directory(root, &database, lineage);
-        images.push(Image::open(database.clone(), lineage, directory, Arc::clone(common)).await?);
+        let Some(incarnation) = name::parse_incarnation(&entry.name).filter(|_| entry.is_directory) else { continue };
+        let directory = name::image_directory(root, &database, incarnation);
+        images.push(Image::open(database.clone(), incarnation, directory, Arc::clone(common)).await?);
     }
     Ok(images)
 }

@@ -13,7 +13,7 @@ use seawall_host::disk::{self, File, OpenMode};
 use seawall_host::task;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, PageNumber, Position, Txid};
+use seawall_proto::position::{Incarnation, PageNumber, Position, Txid};
 use seawall_proto::segment::{SegmentDecoder, SegmentEvent};
 use testkit::model::{Change, Model, change};
 
@@ -30,7 +30,7 @@ fn database() -> DatabaseName {
 async fn open(root: &Path) -> Image {
     let options = ImageOptions { fold_bytes: 4096, ..ImageOptions::default() };
     let store = ImageStore::open(root.to_owned(), options).await.unwrap();
-    store.get_or_create(&database(), Lineage(1)).await
+    store.get_or_create(&database(), Incarnation(1)).await
 }
 
 async fn fold(image: &Image, parts: &[Bytes]) -> Result<(), ImageError> {
@@ -483,19 +483,22 @@ async fn an_image_moves_to_another_node() {
     let store = ImageStore::open(root.path().to_owned(), ImageOptions::default()).await.unwrap();
     let other = ImageStore::open(other_root.path().to_owned(), ImageOptions::default()).await.unwrap();
     drop(image);
-    let (manifest, bytes) = store.export(&database(), Lineage(1), TIMEOUT).await.unwrap();
+    let (manifest, bytes) = store.export(&database(), Incarnation(1), TIMEOUT).await.unwrap();
     let whole: Vec<Bytes> = bytes.try_collect().await.unwrap();
     let pieces = |parts: Vec<Bytes>| stream::iter(parts).map(Ok);
 
     let mut cut = whole.clone();
     cut.pop();
-    assert!(matches!(other.import(&database(), manifest, pieces(cut)).await, Err(ImageError::Segment { .. })));
+    assert!(matches!(
+        other.import(&database(), Incarnation(1), manifest, pieces(cut)).await,
+        Err(ImageError::Segment { .. })
+    ));
     let elsewhere = Position { checksum: Checksum(1), ..manifest.position };
     let wrong = super::ImageManifest { position: elsewhere, ..manifest };
-    assert!(other.import(&database(), wrong, pieces(whole.clone())).await.is_err());
-    assert_eq!(other.get(&database(), Lineage(1)).unwrap().status().position.txid, Txid::NONE);
+    assert!(other.import(&database(), Incarnation(1), wrong, pieces(whole.clone())).await.is_err());
+    assert_eq!(other.get(&database(), Incarnation(1)).unwrap().status().position.txid, Txid::NONE);
 
-    let imported = other.import(&database(), manifest, pieces(whole)).await.unwrap();
+    let imported = other.import(&database(), Incarnation(1), manifest, pieces(whole)).await.unwrap();
     assert_is(&imported, &model).await;
     assert_eq!(imported.status().durable, model.txid);
     drop((imported, other));

@@ -47,10 +47,9 @@ impl From<SegmentError> for FoldError {
 impl From<ProofError> for FoldError {
     fn from(error: ProofError) -> Self {
         match error {
-            ProofError::Lineage { .. }
-            | ProofError::Gap { .. }
-            | ProofError::OtherPageSize { .. }
-            | ProofError::NoHeader => Self::Segment(error.to_string()),
+            ProofError::Gap { .. } | ProofError::OtherPageSize { .. } | ProofError::NoHeader => {
+                Self::Segment(error.to_string())
+            }
             ProofError::OtherState { .. } | ProofError::Misfit { .. } | ProofError::Checksum { .. } => {
                 Self::Mismatch(error.to_string())
             }
@@ -91,7 +90,7 @@ impl Working {
             StateProof::at(position, commit_time_ms, pages).exact_from(until)
         });
         Self {
-            state: state.unwrap_or_else(|| StateProof::empty(position.lineage)),
+            state: state.unwrap_or_else(StateProof::empty),
             until,
             newest: position.txid,
             dirty: BTreeMap::new(),

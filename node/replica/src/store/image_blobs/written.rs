@@ -8,7 +8,7 @@ use std::time::Duration;
 use seawall_host::disk;
 use seawall_host::time::Instant;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::Lineage;
+use seawall_proto::position::Incarnation;
 use seawall_proto::v1;
 use tokio::sync::Mutex;
 
@@ -20,10 +20,10 @@ pub(super) struct Written {
     blobs: parking_lot::Mutex<BTreeMap<History, Outgoing>>,
 }
 
-pub(super) type History = (DatabaseName, Lineage);
+pub(super) type History = (DatabaseName, Incarnation);
 
 struct Outgoing {
-    /// One writer at a time for each lineage; the others do not wait for it.
+    /// One writer at a time for each incarnation; the others do not wait for it.
     turn: Arc<Mutex<()>>,
     /// The number in the name of the file that is being written.
     number: usize,
@@ -34,7 +34,7 @@ struct Outgoing {
 }
 
 impl Written {
-    /// The lock of a lineage, and the number of its file.
+    /// The lock of an incarnation, and the number of its file.
     pub(super) fn turn(&self, history: &History) -> (Arc<Mutex<()>>, usize) {
         let mut blobs = self.blobs.lock();
         let number = blobs.len();
@@ -49,7 +49,7 @@ impl Written {
         self.blobs.lock().get(history)?.blob.clone()
     }
 
-    /// Stops offering the copy of a lineage, and returns it.
+    /// Stops offering the copy of an incarnation, and returns it.
     pub(super) fn take(&self, history: &History) -> Option<v1::Blob> {
         self.blobs.lock().get_mut(history)?.blob.take()
     }

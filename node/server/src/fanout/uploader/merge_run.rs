@@ -20,6 +20,7 @@ type MergeOutcome = Result<(Position, u64), UploadError>;
 /// A snapshot or a merged object that is being uploaded.
 pub(super) struct MergeRun {
     level: Level,
+    start: u64,
     _task: OwnedTask,
     outcome: Arc<Mutex<Option<MergeOutcome>>>,
     begun: UnixMillis,
@@ -27,14 +28,14 @@ pub(super) struct MergeRun {
 }
 
 impl Uploader {
-    pub(super) fn begin_merge(&mut self, level: Level, at_least: Txid) {
+    pub(super) fn begin_merge(&mut self, level: Level, at_least: Txid, start: u64) {
         if level == Level::Snapshot && self.database_bytes >= page_hashes::MIN_DATABASE_BYTES {
             self.upload_hashes();
         }
         let outcome = Arc::new(Mutex::new(None));
-        let lineage = self.progress.lineage;
-        let after = self.progress.marks.of(level).unwrap_or_default().position(lineage);
-        let merge = Merge { level, after, at_least };
+        let incarnation = self.progress.incarnation;
+        let after = self.progress.marks.of(level).unwrap_or_default().position();
+        let merge = Merge { level, incarnation, start, after, at_least };
         let (context, slot) = (self.context.clone(), Arc::clone(&outcome));
         let work = async move {
             let result = upload_merged(&context, merge).await;
@@ -43,6 +44,7 @@ impl Uploader {
         };
         self.merge = Some(MergeRun {
             level,
+            start,
             _task: spawn_owned(work),
             outcome,
             begun: self.now(),
@@ -54,11 +56,16 @@ impl Uploader {
     pub(super) async fn finish_merge(&mut self) {
         let Some(run) = &self.merge else { return };
         let Some(result) = run.outcome.lock().take() else { return };
-        let (level, begun, bytes_before) = (run.level, run.begun, run.bytes_before);
+        let MergeRun { level, start, begun, bytes_before, .. } = *run;
         let is_snapshot = level == Level::Snapshot;
         self.merge = None;
         let result = match result {
-            Ok(uploaded) => self.confirm().await.map(|()| uploaded),
+            Ok(uploaded) => match self.confirm(start).await {
+                Ok(true) if self.tenure.look().is_some() => Ok(uploaded),
+                // It may be left behind, so nothing may build on it.
+                Ok(_) => return,
+                Err(error) => Err(error),
+            },
             failed => failed,
         };
         let attempts = if is_snapshot { &mut self.snapshot_attempts } else { &mut self.merge_attempts };
@@ -78,7 +85,7 @@ impl Uploader {
         };
         if is_snapshot {
             self.progress = self.progress.after_snapshot(position, begun, bytes_before);
-            self.lacks_base = false;
+            self.awaits_snapshot = false;
             sometimes("snapshot uploaded");
         } else {
             self.progress = self.progress.after_merged(level, position, bytes, begun);
@@ -100,6 +107,7 @@ impl Uploader {
                 sometimes("destination gone on after it was detached");
             }
         }
-        self.report(self.progress, false);
+        self.report(self.progress, is_snapshot);
+        self.sweep_if_due();
     }
 }

@@ -2,174 +2,158 @@
 
 use std::sync::Arc;
 
-use seawall_destination::DestinationError;
 use seawall_host::probe::sometimes;
+use seawall_proto::position::{Position, Txid};
 use seawall_replica::state::DatabaseView;
 
 use super::Uploader;
-use crate::fanout::destinations::agreed_progress;
-use crate::fanout::handovers;
-use crate::fanout::origin::{Introduction, leads_to, record_origin};
-use crate::fanout::registry::RecordedOrigin;
-use crate::fanout::taking::Aim;
+use crate::backup::Backup;
+use crate::fanout::inheritance::{Chain, Logged, Situation, Way, reaches, way};
+use crate::fanout::name_key::agree_on_key;
+use crate::fanout::page_hashes;
+use crate::fanout::plan::Window;
+use crate::fanout::taking::{Aim, recipients_of};
 use crate::fanout::upload::UploadError;
 
 impl Uploader {
-    /// Holds uploads back while any destination has a newer state than the recovered cluster. They would make the older
-    /// state the newest in the backups too, and the database's file may be lost.
-    pub(super) fn hold_for_agent(&mut self, view: &DatabaseView) {
-        let reason = view.ahead().max_by_key(|(_, txid)| *txid).map(|(name, txid)| {
-            format!(
-                "{name} has txid {txid}, which the cluster lost in its recovery: uploads wait for the database's agent. \
-                 If the file is lost too, restore it from there"
-            )
-        });
-        let was_held = std::mem::replace(&mut self.is_held, reason.is_some());
-        if was_held || self.is_held {
-            self.context.target.state().window_error = reason;
+    /// The number for the names of objects, if the next one may be uploaded now. This starts first, if need be. `None`
+    /// also after a change of the standing, on which the uploader has to decide again.
+    pub(super) async fn may_upload(&mut self) -> Option<u64> {
+        let view = self.context.log.database(&self.context.target.database)?;
+        let is_fenced = self.context.target.state().fenced.is_some();
+        if is_fenced || self.tenure.suffices(self.context.generation(&view), Aim::Start) {
+            return self.tenure.start();
         }
+        let limits = Arc::clone(&self.context.limits);
+        let _turn = limits.uploads.acquire().await;
+        if let Err(error) = self.take(&view, Aim::Start).await {
+            self.cannot_prepare(&error);
+        }
+        None
     }
 
-    /// Whether the next object may be uploaded now. This takes the database first, as far as `aim` says. False also
-    /// after a change of the standing, on which the uploader has to decide again.
-    pub(super) async fn may_upload(&mut self, aim: Aim) -> bool {
-        let checked = async {
-            self.context.limits.check_recovery(&self.context.log.cluster_uuid()).await?;
-            let Some(view) = self.context.log.database(&self.context.target.database) else { return Ok(true) };
-            if self.context.target.state().fenced.is_some() {
-                return Ok(true);
-            }
-            let limits = Arc::clone(&self.context.limits);
-            let _turn = limits.uploads.acquire().await;
-            if self.tenure.suffices(&self.context, &view, aim) {
-                return if self.tenure.is_old(&self.context) { self.is_still_held().await } else { Ok(true) };
-            }
-            self.take(&view, aim).await?;
-            Ok(self.tenure.number().is_some())
-        };
-        checked.await.map_err(|error: DestinationError| self.cannot_prepare(&error.into())).unwrap_or(false)
-    }
-
-    /// Finds out whether what was uploaded counts. If not, the uploader is fenced afterwards.
+    /// Finds out whether the uploader may go on after an object with this `start` in its name. If it is fenced
+    /// afterwards, the object does not count. False if it has started again, and so has to upload the object again.
     ///
     /// # Errors
     /// The destination's.
-    pub(super) async fn confirm(&mut self) -> Result<(), UploadError> {
+    pub(super) async fn confirm(&mut self, start: u64) -> Result<bool, UploadError> {
         if self.context.target.state().fenced.is_none()
-            && !self.is_still_held().await?
+            && !self.tenure.confirm(&self.context).await?
             && let Some(view) = self.context.log.database(&self.context.target.database)
         {
-            self.take(&view, self.aim).await?;
-            // The destination may have lost more than the record. What was uploaded counts once that is known.
-            if self.tenure.number().is_some() {
-                self.introduce().await?;
-            }
+            self.take(&view, Aim::Start).await?;
         }
-        Ok(())
+        Ok(self.tenure.start() == Some(start))
     }
 
-    /// Checks the record. If it is lost, the destination has to be judged again.
-    async fn is_still_held(&mut self) -> Result<bool, DestinationError> {
-        let is_held = self.tenure.confirm(&self.context).await?;
-        if !is_held {
-            self.recorded_origin = RecordedOrigin::default();
-        }
-        Ok(is_held)
-    }
-
-    /// Looks at the records although no upload needs that: to use a mandate, or to see whether the generation that has
-    /// the database gives it back, if this one `is_fenced`.
-    pub(super) async fn look_at_records(&mut self, is_fenced: bool) {
+    /// Looks at the destination although no upload needs that: because the generation is new, or to see whether the one
+    /// that has the database gives it back.
+    pub(super) async fn look_at_destination(&mut self) {
         let Some(view) = self.context.log.database(&self.context.target.database) else { return self.wait(None).await };
         let limits = Arc::clone(&self.context.limits);
         let _turn = limits.uploads.acquire().await;
-        let looked = async {
-            self.take(&view, if is_fenced { self.aim } else { Aim::Look }).await?;
-            // What was uploaded while it was fenced counts now, and the cluster remembers that a mandate is used.
-            if self.tenure.number().is_some() && (is_fenced || view.forced_in.0 > 0) && !self.progress.is_nothing() {
-                self.introduce().await?;
-                self.report(self.progress, true);
+        match self.take(&view, Aim::Look).await {
+            // The cluster remembers that the mandate is used. And what was uploaded while it was fenced counts now.
+            Ok(()) => self.report(self.progress, true),
+            Err(error) => {
+                self.looks.failed();
+                self.cannot_prepare(&error);
+                self.tenure.forgo_mandate(self.context.generation(&view), &view);
             }
-            Ok::<_, UploadError>(())
-        };
-        if let Err(error) = looked.await {
-            self.looks.failed();
-            self.failed(&error, "a look at the records");
-            self.tenure.forgo_mandate(&self.context, agreed_progress(&view, &limits.destination));
         }
     }
 
     /// Takes the database as far as `aim` says, and tells others if another generation has it, or has given it back.
-    async fn take(&mut self, view: &DatabaseView, aim: Aim) -> Result<(), DestinationError> {
-        let fenced = self.tenure.take(&self.context, view, aim).await?;
-        let target = &self.context.target;
-        let before = std::mem::replace(&mut target.state().fenced, fenced.clone());
-        match (before.map(|before| before.message), &fenced) {
-            (before, Some(fenced)) if before.as_ref() != Some(&fenced.message) => tracing::error!("{}", fenced.message),
-            (Some(_), None) => {
-                tracing::info!("the backup of {} to `{}` goes on from here", target.database, target.destination)
-            }
-            _ => {}
+    async fn take(&mut self, view: &DatabaseView, aim: Aim) -> Result<(), UploadError> {
+        let (target, start) = (Arc::clone(&self.context.target), self.tenure.start());
+        if self.context.limits.destination.destination.encryption().is_some() {
+            let agreed = agree_on_key(&*self.context.log, &target.database, None).await;
+            agreed.map_err(|error| UploadError::Log(std::io::Error::other(error)))?;
         }
-        if fenced.is_some() {
-            self.looks.failed()
-        } else {
-            self.looks.succeeded()
+        let taken = self.tenure.take(&self.context, view, aim).await?;
+        if self.tenure.start() != start {
+            // It would be left behind.
+            self.merge = None;
+        }
+        let fenced = taken.as_ref().err().cloned();
+        let before = std::mem::replace(&mut target.state().fenced, fenced).map(|before| before.cause);
+        match taken {
+            Ok(backup) => {
+                if before.is_some() {
+                    tracing::info!("the backup of {} to `{}` goes on from here", target.database, target.destination);
+                }
+                self.looks.succeeded();
+                self.continue_from(&backup, aim);
+                // A destination that can be read may still refuse the records that an upload needs.
+                let is_pending = self.gap.is_some() || !self.window.segments().is_empty();
+                if !is_pending || self.tenure.suffices(self.context.generation(view), Aim::Start) {
+                    self.context.limits.succeeded();
+                    target.state().window_error = None;
+                }
+            }
+            Err(fenced) => {
+                if before != Some(fenced.cause) {
+                    tracing::error!("{}", fenced.message);
+                }
+                self.context.limits.succeeded();
+                self.looks.failed();
+            }
         }
         self.context.registry.fenced_off.notify_waiters();
         Ok(())
     }
 
-    /// Whether the destination has nothing of the lineage, not even its origin.
-    pub(super) fn is_unknown(&self) -> bool {
-        self.progress.is_nothing() && self.recorded_origin.lineage != self.progress.lineage
-    }
-
-    /// Whether the cluster knows what the lineage continues. If the database's file has no note of that, the first
-    /// transaction shows it.
-    pub(super) fn has_begun(&self) -> bool {
-        let view = self.context.log.database(&self.context.target.database);
-        // The claim brings the key, in a second step.
-        let needs_key = self.context.limits.destination.destination.encryption().is_some();
-        view.is_some_and(|view| {
-            view.head.txid > 0 || view.origin.parent.is_some() && (view.name_key.is_some() || !needs_key)
-        })
-    }
-
-    /// Records at the destination where the lineage comes from.
-    pub(super) async fn record_origin(&mut self) {
-        let limits = Arc::clone(&self.context.limits);
-        let Ok(_turn) = limits.uploads.acquire().await else { return };
-        if let Err(error) = self.introduce().await {
-            self.cannot_prepare(&error);
-        }
-    }
-
-    /// The same, for a caller that has its turn.
-    async fn introduce(&mut self) -> Result<(), UploadError> {
-        let (context, lineage) = (&self.context, self.progress.lineage);
-        let (named, record) = (&context.limits.destination, self.tenure.number().unwrap_or(0));
-        let Introduction { is_useless, has_earlier, hashed_bytes, copy } =
-            record_origin(&context.log, named, &context.target.database, record).await?;
-        context.limits.succeeded();
-        self.recorded_origin = RecordedOrigin { lineage, has_earlier, hashed_bytes, copy };
-        if is_useless {
-            self.lacks_base = true;
-            self.begin_again();
-        }
-        Ok(())
-    }
-
-    /// Records at the destination that the cluster follows another copy of the database, before any of its commits.
-    pub(super) async fn record_handover(&mut self) {
-        let limits = Arc::clone(&self.context.limits);
-        let (Some((handover, label)), Ok(_turn)) = (self.handover.take(), limits.uploads.acquire().await) else {
-            return;
+    /// Lets uploads go on from what the destination really has.
+    fn continue_from(&mut self, backup: &Backup, aim: Aim) {
+        let (context, newest) = (&self.context, backup.newest().unwrap_or_default());
+        let newest = Position { txid: newest.txid(), checksum: newest.checksum.unwrap_or_default() };
+        let logged = match context.log.segment_with(&context.target.database, self.progress.incarnation, newest.txid) {
+            Some(it) if (it.last, it.checksum_after) == (newest.txid, newest.checksum) => {
+                Logged::Same { is_skip: it.is_skip }
+            }
+            Some(_) => Logged::Other,
+            None => Logged::Forgotten,
         };
-        match handovers::record(&*limits.destination.destination, &self.context.target.database, handover, label).await
+        let (starter, recipients) =
+            (backup.timeline.starter(), recipients_of(&*context.limits.destination.destination));
+        self.hashed_bytes = page_hashes::last_uploaded(backup);
+        let situation = Situation {
+            backup,
+            newest,
+            logged,
+            watermark: self.progress.watermark,
+            has_started_last: starter.cluster[..] == context.log.cluster_uuid(),
+            recipients,
+        };
+        match way(&situation) {
+            Way::Own => {}
+            Way::Adopt(chain) => {
+                sometimes("state of an earlier cluster continued without an upload");
+                self.progress = self.progress.after_inherited(&chain, self.now());
+                (self.window, self.gap) = (Window::new(self.progress.watermark), None);
+                self.report(self.progress, true);
+            }
+            Way::Leap => self.leap_over(newest.txid),
+            Way::Anew => self.lacks_base(),
+        }
+        self.must_sweep |=
+            aim == Aim::Start && self.progress.inherited == self.progress.watermark && newest.txid > Txid::NONE;
+        if aim == Aim::Start
+            && self.progress.inherited == newest.txid
+            && Chain::to(backup, newest).is_some_and(|it| it.is_long(self.database_bytes))
         {
-            Ok(()) => self.recorded_origin.copy = handover.into(),
-            Err(error) => self.cannot_prepare(&error.into()),
+            // A container may not live long enough for a snapshot that nobody waits for.
+            self.awaits_snapshot |= self.database_bytes < page_hashes::MIN_DATABASE_BYTES;
+            self.context.target.want_snapshot();
+        }
+    }
+
+    /// The next object has to lead past `txid`. The cluster's first segment does that if it has all pages.
+    fn leap_over(&mut self, txid: Txid) {
+        let first = self.context.log.segment_with(&self.context.target.database, self.progress.incarnation, Txid(1));
+        if !(self.progress.is_nothing() && first.is_some_and(|first| first.last > txid)) {
+            self.open_gap();
         }
     }
 
@@ -183,16 +167,19 @@ impl Uploader {
     }
 
     /// Checks that the destination still has what one object over the gap would continue: it may have lost it while it
-    /// was unavailable.
+    /// was unavailable. And with a later snapshot there, the previous owner may be deleting it.
     pub(super) async fn check_base(&mut self) {
         let limits = Arc::clone(&self.context.limits);
         let Ok(_turn) = limits.uploads.acquire().await else { return };
-        let target = Arc::clone(&self.context.target);
-        let base = self.progress.marks.two.position(self.progress.lineage);
-        match leads_to(&*limits.destination.destination, &target.database, base).await {
-            Ok(true) => self.has_base = true,
-            Ok(false) => self.begin_again(),
+        let (target, base) = (Arc::clone(&self.context.target), self.progress.marks.two.txid);
+        match Backup::read(&*limits.destination.destination, &target.database).await {
+            Ok(backup) if !reaches(&backup, base) => self.lacks_base(),
+            Ok(backup) if backup.history().any(|it| it.name.first == Txid(1) && it.name.last > base) => {
+                target.want_snapshot()
+            }
+            Ok(_) => self.has_base = true,
             Err(error) => {
+                let error = error.into();
                 self.merge_attempts.failed();
                 self.failed(&error, "merged object");
                 target.state().merge_error = Some(error.to_string());
@@ -201,14 +188,14 @@ impl Uploader {
     }
 
     /// The destination lacks what later objects would continue.
-    fn begin_again(&self) {
+    fn lacks_base(&mut self) {
         let target = &self.context.target;
         tracing::warn!(
-            database = %target.database,
-            destination = target.destination,
+            database = %target.database, destination = target.destination,
             "objects are missing at a destination: uploading a new snapshot"
         );
         sometimes("snapshot for a destination that lost what it had");
+        self.awaits_snapshot = true;
         target.want_snapshot();
     }
 }

@@ -3,9 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use seawall_history::Ancestry;
 use seawall_host::time::UnixMillis;
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Lineage, PageNumber, Position, Txid};
+use seawall_proto::position::{PageNumber, Position, Txid};
 use seawall_proto::state::{PageVector, StateProof};
 
 use super::super::apply::{Applier, ApplyError};
@@ -81,9 +82,13 @@ impl<'a> LiveCopy<'a> {
     }
 
     /// Brings the copy to the newest state that the source has. False if it has that already.
-    pub(super) async fn catch_up(&mut self, search: &mut Search<'_>) -> Result<bool, RestoreError> {
+    pub(super) async fn catch_up(
+        &mut self,
+        search: &mut Search<'_>,
+        ancestry: Option<&Ancestry>,
+    ) -> Result<bool, RestoreError> {
         let before = self.shown.map(|shown| shown.position);
-        let Some(mut plan) = search.begin_after(before).await? else { return Ok(false) };
+        let Some(mut plan) = search.begin_after(before, ancestry).await? else { return Ok(false) };
         while !self.carry_out(search, &plan).await? {
             if self.applier.is_torn() {
                 self.close().await;
@@ -97,8 +102,8 @@ impl<'a> LiveCopy<'a> {
     /// Carries out `plan`. False if an object was unusable, so that another plan is needed.
     async fn carry_out(&mut self, search: &mut Search<'_>, plan: &Plan) -> Result<bool, RestoreError> {
         let first = plan.steps.first().map_or(plan.target, |step| step.from);
-        if self.reached().is_none_or(|reached| (reached.lineage, reached.txid) != (plan.lineage, first)) {
-            self.start_over(plan.lineage);
+        if self.reached().is_none_or(|reached| reached.txid != first) {
+            self.start_over();
         }
         let failed = self.apply(search, plan).await;
         if failed.is_none() {
@@ -128,9 +133,9 @@ impl<'a> LiveCopy<'a> {
         None
     }
 
-    fn start_over(&mut self, lineage: Lineage) {
+    fn start_over(&mut self) {
         let is_whole = !self.file().is_replaced();
-        let before = self.applier.start_over(lineage);
+        let before = self.applier.start_over();
         let held = before.pages().filter(|_| is_whole).map(|pages| pages.records().to_vec());
         self.file().replace(held.unwrap_or_default());
     }

@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use rusqlite::Connection;
+use seawall_history::GenerationId;
 use seawall_proto::object_name::Level;
 use testkit::history::History;
 
@@ -23,12 +24,10 @@ struct Application {
 }
 
 impl Application {
-    fn new(path: &Path, lineage: u64, sql: &str) -> Self {
+    fn new(path: &Path, sql: &str) -> Self {
         let connection = Connection::open(path).unwrap();
         connection.execute_batch("PRAGMA page_size = 512").unwrap();
-        let mut history = History::new();
-        history.lineage = lineage;
-        let mut application = Self { connection, history };
+        let mut application = Self { connection, history: History::new() };
         application.commit(&format!("{sql}; PRAGMA journal_mode = WAL"));
         application
     }
@@ -67,8 +66,8 @@ impl Fixture {
         Self { directory, source: MemorySource::default(), options }
     }
 
-    fn application(&self, name: &str, lineage: u64, sql: &str) -> Application {
-        Application::new(&self.directory.path().join(name), lineage, sql)
+    fn application(&self, name: &str, sql: &str) -> Application {
+        Application::new(&self.directory.path().join(name), sql)
     }
 
     async fn restore(&self) -> Notes {
@@ -82,7 +81,7 @@ impl Fixture {
     }
 
     async fn catch_up(&self, copy: &mut LiveCopy<'_>) -> Result<bool, RestoreError> {
-        copy.catch_up(&mut Search::new(&self.source, &Silent, &self.options)).await
+        copy.catch_up(&mut Search::new(&self.source, &Silent, &self.options), None).await
     }
 
     fn reader(&self) -> Connection {
@@ -110,7 +109,7 @@ async fn readers_see_each_state_page_by_page_whatever_the_application_does() {
     for vacuum in ["NONE", "FULL", "INCREMENTAL"] {
         let mut fixture = Fixture::new();
         let mut application =
-            fixture.application("app.db", 1, &format!("PRAGMA auto_vacuum = {vacuum}; CREATE TABLE t (a, b)"));
+            fixture.application("app.db", &format!("PRAGMA auto_vacuum = {vacuum}; CREATE TABLE t (a, b)"));
         application.ship(&mut fixture.source);
         let notes = fixture.restore().await;
         let mut copy = fixture.open(&notes).await;
@@ -155,7 +154,7 @@ async fn readers_see_each_state_page_by_page_whatever_the_application_does() {
 #[tokio::test]
 async fn a_follower_that_was_killed_while_it_wrote_knows_which_state_it_left() {
     let mut fixture = Fixture::new();
-    let mut application = fixture.application("app.db", 1, "CREATE TABLE t (a, b)");
+    let mut application = fixture.application("app.db", "CREATE TABLE t (a, b)");
     application.ship(&mut fixture.source);
     let notes = fixture.restore().await;
     let before = fixture.open(&notes).await.shown().unwrap();
@@ -174,7 +173,7 @@ async fn a_follower_that_was_killed_while_it_wrote_knows_which_state_it_left() {
 #[tokio::test]
 async fn what_another_program_wrote_is_noticed_and_undone() {
     let mut fixture = Fixture::new();
-    let mut application = fixture.application("app.db", 1, "CREATE TABLE t (a, b)");
+    let mut application = fixture.application("app.db", "CREATE TABLE t (a, b)");
     application.commit(FILL);
     fixture.source.objects.push(application.history.snapshot(2));
     let notes = fixture.restore().await;
@@ -203,7 +202,7 @@ async fn what_another_program_wrote_is_noticed_and_undone() {
 #[tokio::test]
 async fn another_history_takes_the_place_of_the_first_for_connections_that_are_open() {
     let mut fixture = Fixture::new();
-    let mut first = fixture.application("one.db", 1, "CREATE TABLE t (a, b); CREATE TABLE x (a)");
+    let mut first = fixture.application("one.db", "CREATE TABLE t (a, b); CREATE TABLE x (a)");
     first.commit(FILL);
     fixture.source.objects.push(first.history.log(1, 2));
     let notes = fixture.restore().await;
@@ -216,24 +215,43 @@ async fn another_history_takes_the_place_of_the_first_for_connections_that_are_o
     assert_eq!(sum(&reader), 1830);
 
     // As many changes of the schema, with the table at another place.
-    let mut second = fixture.application("two.db", 2, "CREATE TABLE x (a); CREATE TABLE t (b, a)");
+    let mut second = fixture.application("two.db", "CREATE TABLE x (a); CREATE TABLE t (b, a)");
     second.commit("INSERT INTO t VALUES (5, 7)");
+    second.history.start = 5;
     fixture.source.objects = vec![second.history.log(1, 2)];
-    let options = RestoreOptions { lineage: Some(Lineage(2)), ..fixture.options.clone() };
-    assert!(copy.catch_up(&mut Search::new(&fixture.source, &Silent, &options)).await.unwrap());
+    let known = Ancestry::new([(GenerationId(first.history.start), Txid(2))]);
+    assert!(copy.catch_up(&mut Search::new(&fixture.source, &Silent, &fixture.options), Some(&known)).await.unwrap());
     assert_eq!(sum(&reader), 7);
     compare(&reader, &copy, &second);
     second.commit("CREATE INDEX i ON t (a); INSERT INTO t VALUES (5, 8)");
     second.ship(&mut fixture.source);
-    assert!(copy.catch_up(&mut Search::new(&fixture.source, &Silent, &options)).await.unwrap());
+    assert!(fixture.catch_up(&mut copy).await.unwrap());
     assert_eq!(sum(&reader), 15);
     compare(&reader, &copy, &second);
 }
 
 #[tokio::test]
+async fn a_source_that_lags_behind_never_takes_a_copy_back() {
+    let mut fixture = Fixture::new();
+    let mut application = fixture.application("app.db", "CREATE TABLE t (a, b)");
+    application.ship(&mut fixture.source);
+    application.commit(FILL);
+    application.ship(&mut fixture.source);
+    let notes = fixture.restore().await;
+    let mut copy = fixture.open(&notes).await;
+    let known = Ancestry::new([(GenerationId(application.history.start), Txid(2))]);
+    while fixture.source.objects.pop().is_some() {
+        for known in [None, Some(&known)] {
+            assert!(!copy.catch_up(&mut Search::new(&fixture.source, &Silent, &fixture.options), known).await.unwrap());
+        }
+    }
+    compare(&fixture.reader(), &copy, &application);
+}
+
+#[tokio::test]
 async fn pages_of_another_size_need_another_file() {
     let mut fixture = Fixture::new();
-    let mut application = fixture.application("app.db", 1, "CREATE TABLE t (a, b)");
+    let mut application = fixture.application("app.db", "CREATE TABLE t (a, b)");
     application.ship(&mut fixture.source);
     let notes = fixture.restore().await;
     let mut copy = fixture.open(&notes).await;
@@ -246,7 +264,7 @@ async fn pages_of_another_size_need_another_file() {
 #[tokio::test]
 async fn a_damaged_object_is_replaced_by_another_that_leads_there() {
     let mut fixture = Fixture::new();
-    let mut application = fixture.application("app.db", 1, "CREATE TABLE t (a, b)");
+    let mut application = fixture.application("app.db", "CREATE TABLE t (a, b)");
     application.ship(&mut fixture.source);
     let notes = fixture.restore().await;
     let mut copy = fixture.open(&notes).await;
@@ -271,7 +289,7 @@ fn compare_first(fixture: &Fixture, application: &Application) {
 #[tokio::test]
 async fn a_merged_object_is_enough_while_single_transactions_have_not_got_that_far() {
     let mut fixture = Fixture::new();
-    let mut application = fixture.application("app.db", 1, "CREATE TABLE t (a, b)");
+    let mut application = fixture.application("app.db", "CREATE TABLE t (a, b)");
     application.ship(&mut fixture.source);
     application.commit(FILL);
     application.ship(&mut fixture.source);
@@ -289,12 +307,12 @@ async fn a_merged_object_is_enough_while_single_transactions_have_not_got_that_f
 #[tokio::test]
 async fn a_copy_with_a_history_that_the_cluster_has_lost_is_replaced() {
     let mut fixture = Fixture::new();
-    let mut lost = fixture.application("lost.db", 1, &format!("CREATE TABLE t (a, b); {FILL}"));
+    let mut lost = fixture.application("lost.db", &format!("CREATE TABLE t (a, b); {FILL}"));
     lost.ship(&mut fixture.source);
     lost.connection.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)").unwrap();
     let path = fixture.directory.path().join("kept.db");
     std::fs::copy(fixture.directory.path().join("lost.db"), &path).unwrap();
-    let history = History { lineage: 1, states: lost.history.states.clone() };
+    let history = lost.history.continued(lost.history.start, 1);
     let mut kept = Application { connection: Connection::open(path).unwrap(), history };
 
     lost.commit("UPDATE t SET b = 0 WHERE a = 50");

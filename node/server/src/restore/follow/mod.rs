@@ -12,6 +12,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, Either, select};
+use seawall_history::Note;
 use seawall_host::backoff::Backoff;
 use seawall_host::time::{self, Instant};
 use seawall_host::{disk, local, process, task};
@@ -22,7 +23,7 @@ use self::notes::Noted;
 pub(super) use self::notes::Notes;
 use self::once_logger::OnceLogger;
 use super::error::RestoreError;
-use super::file_note::{is_known, note};
+use super::file_note::{read_note, write_note};
 use super::options::RestoreOptions;
 use super::outcome::{Outcome, Progress};
 use super::run::restore_copy;
@@ -40,7 +41,7 @@ const NOTE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Restores a database and keeps the copy current until the program is told to stop. Others read it meanwhile.
 ///
-/// `options` name the file, and the lineage to stay in, if any. A source that does not report new transactions by
+/// `options` name the file, and the generation to stay in, if any. A source that does not report new transactions by
 /// itself is listed every `interval`. `progress` reports on the first restore; everything later goes to the log.
 ///
 /// # Errors
@@ -67,12 +68,13 @@ pub fn follow<'a>(
             once_logger,
             logged: None,
             noted: None,
+            note: read_note(path).await,
         };
         if !is_copy {
             let restored = if is_there && !options.force {
                 Err(TargetError::NoCopy(path.display().to_string()).into())
             } else {
-                follower.restore(options, progress).await
+                follower.restore(options, Some(progress)).await
             };
             if let Err(error) = restored {
                 notes.remove().await;
@@ -105,13 +107,18 @@ struct Follower<'a> {
     logged: Option<(Instant, Position)>,
     /// The same for the file's note.
     noted: Option<(Instant, Position)>,
+    /// What that should say.
+    note: Note,
 }
 
 impl Follower<'_> {
-    /// Restores the whole file, which nobody may have open.
-    async fn restore(&self, options: &RestoreOptions, progress: &dyn Progress) -> Result<(), RestoreError> {
-        match restore_copy(self.source, options, progress, self.notes).await {
-            Ok(Outcome::Restored(_)) => Ok(()),
+    /// Restores the whole file, which nobody may have open. Without `progress`, that goes to the log.
+    async fn restore(&mut self, options: &RestoreOptions, progress: Option<&dyn Progress>) -> Result<(), RestoreError> {
+        match restore_copy(self.source, options, progress.unwrap_or(&self.once_logger), self.notes).await {
+            Ok(Outcome::Restored(restored)) => {
+                self.note = restored.note;
+                Ok(())
+            }
             Err(RestoreError::Kept { cause, .. }) if matches!(*cause, RestoreError::Interrupted) => Err(*cause),
             // Only a dry run or a condition leads here, and nobody requested either.
             Ok(_) => Err(RestoreError::Interrupted),
@@ -157,13 +164,13 @@ impl Follower<'_> {
             self.is_unfit = true;
         }
         if self.is_unfit {
-            self.restore(&RestoreOptions { force: true, ..self.options.clone() }, &self.once_logger).await?;
+            self.restore(&RestoreOptions { force: true, ..self.options.clone() }, None).await?;
             self.is_unfit = false;
         }
         let copy = match &mut self.copy {
             Some(copy) => copy,
             None => {
-                if is_known(path).await {
+                if read_note(path).await.claimed_in.is_some() {
                     return Err(TargetError::Shipped(path.display().to_string()).into());
                 }
                 let opened = LiveCopy::open(path, self.notes).await;
@@ -177,7 +184,17 @@ impl Follower<'_> {
             }
         };
         copy.file().check().await.map_err(RestoreError::Disk)?;
-        copy.catch_up(&mut Search::new(self.source, &self.once_logger, self.options)).await
+        let mut search = Search::new(self.source, &self.once_logger, self.options);
+        // The note may be older than the copy, if this process was killed.
+        let shown = copy.shown().map(|shown| shown.position.txid);
+        let ancestry =
+            self.note.state.as_ref().filter(|noted| Some(noted.txid()) == shown).map(|noted| &noted.ancestry);
+        let is_new = copy.catch_up(&mut search, ancestry).await?;
+        if let Some(shown) = copy.shown().filter(|shown| shown.position.txid == search.listing.newest_txid()) {
+            let note = search.note(shown.position);
+            self.note = Note { key: note.key.or(self.note.key), ..note };
+        }
+        Ok(is_new)
     }
 
     /// Whether the copy is still good after `error`; if not, it is closed.
@@ -215,8 +232,9 @@ impl Follower<'_> {
         let path = &self.options.output;
         if self.noted.is_none_or(|(_, noted)| noted != position) && sync_wal_of(path).await.is_ok() {
             self.noted = Some((Instant::now(), position));
-            if !is_known(path).await {
-                let _ = note(path, position, self.options.lineage.is_none()).await;
+            let is_current = self.note.state.as_ref().is_some_and(|noted| noted.txid() == position.txid);
+            if is_current && read_note(path).await.claimed_in.is_none() {
+                let _ = write_note(path, &self.note).await;
             }
         }
     }

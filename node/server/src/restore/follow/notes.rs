@@ -10,7 +10,7 @@ use bytes::Bytes;
 use seawall_host::disk::{self, File, LockGuard, OpenMode};
 use seawall_host::time::UnixMillis;
 use seawall_proto::checksum::{Checksum, is_intact};
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Position, Txid};
 use seawall_proto::version::refuse_newer;
 
 use super::super::outcome::Restored;
@@ -18,8 +18,8 @@ use super::super::target::TargetError;
 use super::first_page::{FirstPage, HEADER_BYTES};
 
 const MAGIC: [u8; 8] = *b"SEAWCPY\x01";
-/// Lineage, txid, checksum, commit time, how far the schema cookie is ahead, header.
-const STATE_LEN: usize = 4 * 8 + 4 + HEADER_BYTES;
+/// Txid, checksum, commit time, how far the schema cookie is ahead, header.
+const STATE_LEN: usize = 3 * 8 + 4 + HEADER_BYTES;
 const LEN: usize = MAGIC.len() + 2 * STATE_LEN + 4;
 /// How much is read. The notes of a newer version may be longer.
 const MAX_LEN: usize = 64 << 10;
@@ -89,8 +89,8 @@ impl Notes {
 fn encode(from: Noted, to: Noted) -> Bytes {
     let mut out = Vec::with_capacity(LEN);
     out.extend_from_slice(&MAGIC);
-    for Noted { position: Position { lineage, txid, checksum }, time, first_page } in [from, to] {
-        for number in [lineage.0, txid.0, checksum.0, time.0 as u64] {
+    for Noted { position: Position { txid, checksum }, time, first_page } in [from, to] {
+        for number in [txid.0, checksum.0, time.0 as u64] {
             out.extend_from_slice(&number.to_le_bytes());
         }
         out.extend_from_slice(&first_page.ahead.to_le_bytes());
@@ -109,10 +109,10 @@ fn parse(bytes: &[u8]) -> Vec<Noted> {
     };
     let state = |bytes: &[u8; STATE_LEN]| {
         let number = |at: usize| u64::from_le_bytes(std::array::from_fn(|i| bytes[at * 8 + i]));
-        let position = Position { lineage: Lineage(number(0)), txid: Txid(number(1)), checksum: Checksum(number(2)) };
-        let ahead = u32::from_le_bytes(std::array::from_fn(|i| bytes[32 + i]));
-        let header = std::array::from_fn(|i| bytes[36 + i]);
-        Noted { position, time: UnixMillis(number(3) as i64), first_page: FirstPage { header, ahead } }
+        let position = Position { txid: Txid(number(0)), checksum: Checksum(number(1)) };
+        let ahead = u32::from_le_bytes(std::array::from_fn(|i| bytes[24 + i]));
+        let header = std::array::from_fn(|i| bytes[28 + i]);
+        Noted { position, time: UnixMillis(number(2) as i64), first_page: FirstPage { header, ahead } }
     };
     states.as_chunks().0.iter().map(state).collect()
 }
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     fn noted(txid: u64, time: i64, ahead: u32) -> Noted {
-        let position = Position { lineage: Lineage(3), txid: Txid(txid), checksum: Checksum(!txid) };
+        let position = Position { txid: Txid(txid), checksum: Checksum(!txid) };
         let header = std::array::from_fn(|index| index as u8 ^ ahead as u8);
         Noted { position, time: UnixMillis(time), first_page: FirstPage { header, ahead } }
     }

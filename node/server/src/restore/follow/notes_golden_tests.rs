@@ -14,7 +14,7 @@ fn directory() -> tempfile::TempDir {
 
 fn states() -> [Noted; 2] {
     [7, 9].map(|txid: u8| Noted {
-        position: Position { lineage: Lineage(3), txid: Txid(txid.into()), checksum: Checksum(!u64::from(txid)) },
+        position: Position { txid: Txid(txid.into()), checksum: Checksum(!u64::from(txid)) },
         time: UnixMillis(1_700_000_000_000 + i64::from(txid)),
         first_page: FirstPage { header: std::array::from_fn(|at| at as u8 + txid), ahead: u32::from(txid) + 100 },
     })

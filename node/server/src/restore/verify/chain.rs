@@ -2,7 +2,7 @@
 
 use seawall_host::probe::mutant;
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Position, Txid};
 use seawall_proto::state::StateProof;
 
 use super::super::plan::Plan;
@@ -52,46 +52,23 @@ pub async fn prove_chain(
     source: &dyn RestoreSource,
     objects: &[SourceObject],
     plan: &Plan,
-    known: &(dyn Fn(Lineage, Txid) -> Option<Checksum> + Send + Sync),
+    known: &(dyn Fn(Txid) -> Option<Checksum> + Send + Sync),
 ) -> Result<Reached, ChainFault> {
     if mutant("verification-trusts-names") {
-        let position = Position { lineage: plan.lineage, txid: plan.target, checksum: Checksum::EMPTY };
+        let position = Position { txid: plan.target, checksum: Checksum::EMPTY };
         return Ok(Reached { position, whole: plan.steps.iter().map(|step| step.object).collect(), bytes: 0 });
     }
-    follow(source, objects, (plan, true), known).await.map(|(reached, _)| reached)
-}
-
-/// Like [`prove_chain`], but stops at the target, and returns the state there.
-pub(super) async fn prove_state(
-    source: &dyn RestoreSource,
-    objects: &[SourceObject],
-    plan: &Plan,
-) -> Result<(Reached, StateProof), ChainFault> {
-    follow(source, objects, (plan, false), &|_, _| None).await
-}
-
-/// Follows a plan; if so requested, to the end of its last object.
-async fn follow(
-    source: &dyn RestoreSource,
-    objects: &[SourceObject],
-    (plan, to_the_end): (&Plan, bool),
-    known: &(dyn Fn(Lineage, Txid) -> Option<Checksum> + Send + Sync),
-) -> Result<(Reached, StateProof), ChainFault> {
-    let mut reached = Reached {
-        position: Position { lineage: plan.lineage, txid: Txid::NONE, checksum: Checksum::EMPTY },
-        whole: Vec::new(),
-        bytes: 0,
-    };
+    let mut reached =
+        Reached { position: Position { txid: Txid::NONE, checksum: Checksum::EMPTY }, whole: Vec::new(), bytes: 0 };
     let chain = plan.steps.iter().map(|step| &objects[step.object]);
     let mut ahead = ReadAhead::start(source, chain, LIMITS);
-    let mut state = StateProof::empty(plan.lineage);
+    let mut state = StateProof::empty();
     for (number, step) in plan.steps.iter().enumerate() {
         let object = &objects[step.object];
-        let lineage = object.name.lineage;
         let fault = |cause| ChainFault { object: step.object, cause };
         let damaged = |cause: String| fault(FaultCause::Damaged(cause));
         let is_last = number + 1 == plan.steps.len();
-        let leaves_early = step.until < object.name.last && !(is_last && to_the_end);
+        let leaves_early = step.until < object.name.last && !is_last;
         let mut reading = Reading::of(state);
         let mut passed = None;
         'object: loop {
@@ -104,7 +81,7 @@ async fn follow(
                     continue;
                 }
                 let checksum = transaction.checksum_after;
-                if let Some(logged) = known(lineage, step.until).filter(|logged| *logged != checksum) {
+                if let Some(logged) = known(step.until).filter(|logged| *logged != checksum) {
                     let cause = format!("checksum {checksum} after txid {}, but the cluster has {logged}", step.until);
                     return Err(damaged(cause));
                 }
@@ -126,8 +103,8 @@ async fn follow(
         let (Some(checksum), Some(after)) = (passed, reading.into_state()) else {
             return Err(damaged(format!("it does not lead to txid {}", step.until)));
         };
-        reached.position = Position { lineage, txid: step.until, checksum };
+        reached.position = Position { txid: step.until, checksum };
         state = after;
     }
-    Ok((reached, state))
+    Ok(reached)
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::Txid;
 use seawall_proto::segment::{SegmentFooter, SegmentSummary};
 
 pub use self::chain::{ChainFault, FaultCause, Reached, prove_chain};
@@ -19,7 +19,7 @@ use self::prove::Prover;
 pub use self::report::{Finding, Report};
 use super::error::RestoreError;
 use super::history::history_of;
-use super::options::{PART_BYTES, When};
+use super::options::PART_BYTES;
 use super::outcome::Progress;
 use super::read_ahead::ReadLimits;
 use super::source::{RestoreSource, SearchScope, SourceObject};
@@ -66,23 +66,17 @@ async fn examine(
             progress.warn(&format!("{unread} objects were not checked, as nodes only return them whole: use --deep"));
         }
     }
-    let newest = listing.head.map(|head| (head.lineage, head.txid)).or_else(|| {
-        let lineage = listing.newest(When::Newest)?;
-        Some((lineage, listing.last_of(lineage)?))
-    });
+    let newest = listing.newest_txid();
     report.history = history_of(source, listing).await;
-    report.unreachable = newest.filter(|(lineage, txid)| {
-        let there = report.history.lineages.iter().filter(|history| history.lineage == *lineage);
-        !there.flat_map(|history| &history.runs).any(|timed| timed.run.last >= *txid)
-    });
+    report.unreachable = (!report.history.runs.iter().any(|timed| timed.run.last >= newest)).then_some(newest);
     Ok(report)
 }
 
-/// The objects of each lineage in each place, as indexes.
+/// The objects in each place, as indexes.
 fn by_location(objects: &[SourceObject]) -> Vec<Vec<usize>> {
-    let mut groups: BTreeMap<(&str, u32, Lineage), Vec<usize>> = BTreeMap::new();
+    let mut groups: BTreeMap<(&str, u32), Vec<usize>> = BTreeMap::new();
     for (index, object) in objects.iter().enumerate() {
-        groups.entry((&object.origin, object.route, object.name.lineage)).or_default().push(index);
+        groups.entry((&object.origin, object.route)).or_default().push(index);
     }
     groups.into_values().collect()
 }
@@ -111,16 +105,16 @@ async fn look(source: &dyn RestoreSource, objects: &[SourceObject], parallelism:
 }
 
 /// The checksums of states, and the objects that name them.
-type States<'a> = BTreeMap<(Lineage, Txid), (Checksum, &'a SourceObject)>;
+type States<'a> = BTreeMap<Txid, (Checksum, &'a SourceObject)>;
 
 /// How an object contradicts one seen before: about the state it continues, or the one it leads to.
 fn contradiction<'a>(states: &mut States<'a>, object: &'a SourceObject, summary: &SegmentSummary) -> Option<String> {
     let header = &summary.header;
-    let before = object.name.base.unwrap_or((header.lineage, Txid(header.first.0 - 1)));
-    let named = [(before, header.checksum_before), ((header.lineage, header.last), summary.checksum_after)];
+    let before = Txid(header.first.0 - 1);
+    let named = [(before, header.checksum_before), (header.last, summary.checksum_after)];
     named.into_iter().find_map(|(state, checksum)| {
         let (known, other) = *states.entry(state).or_insert((checksum, object));
-        let (txid, SourceObject { origin, name, .. }) = (state.1, other);
+        let (txid, SourceObject { origin, name, .. }) = (state, other);
         (known != checksum)
             .then(|| format!("it has checksum {checksum} at txid {txid}, but {name} in {origin} has {known}"))
     })

@@ -3,15 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::Txid;
 use seawall_proto::segment::{SegmentEvent, Transaction};
 use seawall_proto::state::{ProofError, StateProof};
 
 use super::super::outcome::Progress;
-use super::super::plan::{self, Goal, is_snapshot, keeps_transactions};
+use super::super::plan::{is_snapshot, keeps_transactions};
 use super::super::read_ahead::{Broken, ReadAhead, ReadLimits};
 use super::super::source::{RestoreSource, SourceError, SourceObject};
-use super::chain::prove_state;
 use super::report::{Finding, Report};
 
 /// Why an intact object is not proven.
@@ -31,7 +30,7 @@ impl From<String> for Fault {
     }
 }
 
-/// Proves the objects of one lineage in one place.
+/// Proves the objects in one place.
 ///
 /// It moves from state to state in the order of txids: along the log as far as that goes, and then to the nearest state
 /// that a merged object or a snapshot leads to. It proves a merged object when it passes the state which that object
@@ -41,7 +40,6 @@ pub(super) struct Prover<'a> {
     progress: &'a dyn Progress,
     limits: ReadLimits,
     objects: &'a [SourceObject],
-    lineage: Lineage,
     report: &'a mut Report,
     /// Objects of the log that were not read yet: first, last, index.
     logs: BTreeSet<(Txid, Txid, usize)>,
@@ -74,7 +72,6 @@ impl<'a> Prover<'a> {
             progress,
             limits,
             objects,
-            lineage: group.first().map_or_else(Lineage::default, |index| objects[*index].name.lineage),
             report,
             logs: BTreeSet::new(),
             merged: BTreeSet::new(),
@@ -102,7 +99,7 @@ impl<'a> Prover<'a> {
 
     /// Reads all of them.
     pub(super) async fn run(mut self) {
-        let mut state = self.first_state().await;
+        let mut state = Some(StateProof::empty());
         loop {
             self.follow_log(&mut state).await;
             state = self.jump().await;
@@ -117,28 +114,8 @@ impl<'a> Prover<'a> {
             self.read_alone(index).await;
         }
         for (_, index) in std::mem::take(&mut self.snapshots) {
-            drop(self.read(index, self.beginning(), false).await);
+            drop(self.read(index, StateProof::empty(), false).await);
         }
-    }
-
-    /// The empty database.
-    fn beginning(&self) -> StateProof {
-        StateProof::empty(self.lineage)
-    }
-
-    /// The state that the first transactions continue: the empty database, or one of another lineage. `None` if that
-    /// cannot be proven from the objects of this place; the verification of its own lineage says why.
-    async fn first_state(&mut self) -> Option<StateProof> {
-        let first = self.logs.first().map(|(_, _, index)| &self.objects[*index]);
-        let Some((first, (lineage, txid))) = first.and_then(|first| Some((first, first.name.base?))) else {
-            return Some(self.beginning());
-        };
-        let place = (&first.origin, first.route);
-        let is_here = |index: usize| (&self.objects[index].origin, self.objects[index].route) == place;
-        let plan = plan::plan(self.objects, is_here, lineage, None, Goal::Exactly(txid)).ok()?;
-        let (reached, state) = prove_state(self.source, self.objects, &plan).await.ok()?;
-        self.report.bytes += reached.bytes;
-        Some(state)
     }
 
     /// Follows the log as far as it leads.
@@ -166,7 +143,7 @@ impl<'a> Prover<'a> {
             match snapshot {
                 Some((txid, index)) if merged.is_none_or(|merged| txid < merged) => {
                     self.snapshots.remove(&(txid, index));
-                    if let Some(state) = self.read(index, self.beginning(), true).await {
+                    if let Some(state) = self.read(index, StateProof::empty(), true).await {
                         return Some(state);
                     }
                 }
@@ -326,7 +303,7 @@ impl Reading {
         match event {
             SegmentEvent::Header(header) => {
                 object.name.check_header(&header).map_err(|error| error.to_string())?;
-                self.follow(|state| state.begin_object(&object.name, &header))?;
+                self.follow(|state| state.begin(&header))?;
             }
             SegmentEvent::Page { txid, page, bytes } => self.follow(|state| {
                 if state.includes(txid) { Ok(()) } else { state.page(page, Checksum::of_page(page, &bytes)) }

@@ -1,6 +1,6 @@
 //! What a verification found.
 
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::Txid;
 
 use super::super::history::History;
 use super::super::source::{SourceError, SourceObject};
@@ -49,7 +49,7 @@ pub struct Report {
     /// Intact objects that nothing there proves, because no state leads to their beginning.
     pub unproven: Vec<Finding>,
     /// The newest state, if no object there leads to it.
-    pub unreachable: Option<(Lineage, Txid)>,
+    pub unreachable: Option<Txid>,
 }
 
 impl Report {

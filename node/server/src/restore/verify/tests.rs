@@ -6,8 +6,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::object_name::{Level, ObjectName};
-use seawall_proto::position::{Lineage, PageNumber, PageSize, Txid};
-use seawall_proto::segment::{SegmentEncoder, SegmentHeader, SegmentKind};
+use seawall_proto::position::{PageNumber, PageSize, Txid};
+use seawall_proto::segment::{SegmentEncoder, SegmentFooter, SegmentHeader, SegmentKind};
 use testkit::history::History;
 
 use crate::restore::memory_source::MemorySource;
@@ -61,30 +61,33 @@ fn every_state_of_a_sound_place_is_proven() {
     assert_eq!(report.bytes, size as u64);
     let report = run(&source, false);
     assert!(report.is_sound(), "{report:?}");
-    assert_eq!(report.bytes, 9 * 128);
+    assert_eq!(report.bytes, 9 * SegmentFooter::LEN as u64);
 }
 
 #[test]
-fn a_lineage_is_proven_from_the_state_that_it_continues() {
+fn a_generation_is_proven_from_the_state_that_it_continues() {
     let first = History::random(20, 3);
-    let mut next = first.continued(2, 15);
-    let pages = first.states[15].page_count;
-    (1..5).for_each(|fill| next.commit(&[1], pages, fill));
-    let (name, bytes) = next.log(1, 1);
-    let difference = |txid| (ObjectName { base: Some((Lineage(1), Txid(txid))), ..name }, bytes.clone());
-    let objects = |txid| vec![first.log(11, 20), difference(txid), next.log(2, 4), first.snapshot(10)];
-    let report = run(&destination(objects(15)), true);
+    let continued = |first: &History| {
+        let mut next = first.continued(5, 15);
+        (1..5).for_each(|fill| next.commit(&[1], first.states[15].page_count, fill));
+        next
+    };
+    let next = continued(&first);
+    let objects = [first.log(11, 15), next.log(16, 16), next.log(17, 19), first.snapshot(10), first.log(16, 20)];
+    let report = run(&destination(objects.clone()), true);
     assert!(report.is_sound() && report.unproven.is_empty(), "{report:?}");
-    // 10 to 20, and 1 to 4.
-    assert_eq!(report.states, 15);
-    assert!(run(&destination(objects(15)), false).is_sound());
+    // 10 to 19. The last object is left behind.
+    assert_eq!((report.states, report.history.left_behind.len()), (10, 1));
+    assert!(run(&destination(objects.clone()), false).is_sound());
 
-    let report = run(&destination(objects(15).into_iter().take(3)), true);
+    let report = run(&destination(objects.into_iter().take(3)), true);
     assert_eq!((report.damaged.len(), report.unproven.len()), (0, 3), "{report:?}");
-    // Its name says that it continues another state.
-    let wrong = difference(20).0.to_string();
-    assert_eq!(names(&run(&destination(objects(20)), false).damaged), [wrong.as_str()]);
-    assert_eq!(names(&run(&destination(objects(20)), true).damaged), [wrong.as_str()]);
+    // It continues another state with that txid.
+    let wrong = continued(&History::random(20, 4)).log(16, 16);
+    let source = destination([first.log(1, 15), wrong.clone()]);
+    for deep in [false, true] {
+        assert_eq!(names(&run(&source, deep).damaged), [wrong.0.to_string()]);
+    }
 }
 
 #[test]
@@ -118,7 +121,6 @@ fn lying(history: &History, txid: u64) -> (ObjectName, Bytes) {
     let (before, state) = (&history.states[txid as usize - 1], &history.states[txid as usize]);
     let mut encoder = SegmentEncoder::new(SegmentHeader {
         page_size: PageSize::new(state.page_size).unwrap(),
-        lineage: name.lineage,
         first: name.first,
         last: name.last,
         checksum_before: before.checksum(),
@@ -164,14 +166,14 @@ fn a_newest_state_that_nothing_leads_to_is_told() {
     source.head = Some(history.position(12));
     for deep in [false, true] {
         let report = run(&source, deep);
-        assert_eq!(report.unreachable, Some((Lineage(1), Txid(12))));
+        assert_eq!(report.unreachable, Some(Txid(12)));
         assert!(!report.is_sound());
     }
     source.head = Some(history.position(10));
     assert!(run(&source, true).is_sound());
     // Without a cluster, the names of the objects say which state is the newest.
     let report = run(&destination([history.log(1, 4), history.log(6, 12)]), false);
-    assert_eq!(report.unreachable, Some((Lineage(1), Txid(12))));
+    assert_eq!(report.unreachable, Some(Txid(12)));
 }
 
 /// Goes to `txid` like a restore. Returns the result, or which object is at fault.
@@ -180,8 +182,8 @@ fn arrive(source: &MemorySource, txid: u64, known: Option<Checksum>) -> Result<R
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let objects = source.list(SearchScope::Wide).await.unwrap().objects;
-        let plan = plan(&objects, |_| true, Lineage(1), None, Goal::Exactly(Txid(txid))).unwrap();
-        let known = move |_: Lineage, at: Txid| known.filter(|_| at == Txid(txid));
+        let plan = plan(&objects, |_| true, None, Goal::Exactly(Txid(txid))).unwrap();
+        let known = move |at: Txid| known.filter(|_| at == Txid(txid));
         match prove_chain(source, &objects, &plan, &known).await {
             Ok(reached) => Ok(reached),
             Err(fault) => {
@@ -252,9 +254,9 @@ proptest! {
         let source = destination(objects);
         let report = run(&source, true);
         prop_assert!(report.damaged.is_empty(), "{:?}", report.damaged);
-        let states: u64 = report.history.lineages[0].runs.iter().map(|timed| timed.run.states).sum();
+        let states: u64 = report.history.runs.iter().map(|timed| timed.run.states).sum();
         prop_assert_eq!(report.states, states);
-        for timed in &report.history.lineages[0].runs {
+        for timed in &report.history.runs {
             let last = timed.run.last.0;
             prop_assert_eq!(arrive(&source, last, None).unwrap().position, history.position(last));
         }

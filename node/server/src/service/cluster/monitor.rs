@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use seawall_host::probe::mutant;
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_replica::consensus::Replica;
 use seawall_replica::state::DatabaseHead;
 
@@ -31,7 +31,7 @@ pub(super) struct Monitor {
 struct State {
     /// The term in which the evidence was gathered. A leader that was deposed meanwhile may have read old heads.
     term: u64,
-    evidence: BTreeMap<DatabaseName, (Lineage, Evidence)>,
+    evidence: BTreeMap<DatabaseName, (Incarnation, Evidence)>,
     /// When this node last knew a leader that a majority answers.
     had_leader: Option<Instant>,
 }
@@ -64,14 +64,14 @@ impl Monitor {
         }
         // In this order: a head must be at least as new as the report that it is paired with.
         let (reports, heads) = (self.streams.connected_agents.reports(), self.replica.heads());
-        for DatabaseHead { name, lineage, txid, agent_id } in heads {
-            let known = before.remove(&name).filter(|(known, _)| is_same_term && *known == lineage);
+        for DatabaseHead { name, incarnation, txid, agent_id } in heads {
+            let known = before.remove(&name).filter(|(known, _)| is_same_term && *known == incarnation);
             let mut evidence = known.map(|(_, evidence)| evidence).unwrap_or_default();
             let confirmed = reports.get(&agent_id).into_iter().flatten().filter_map(|it| it.confirmed(&name)).max();
             if let Some(moment) = confirmed.filter(|_| txid > Txid::NONE) {
                 self.record(&name, &mut evidence, moment, txid);
             }
-            state.evidence.insert(name, (lineage, evidence));
+            state.evidence.insert(name, (incarnation, evidence));
         }
     }
 
@@ -95,15 +95,15 @@ impl Monitor {
         }
     }
 
-    /// Calls `read` with the evidence for a database in this lineage; `None` if there is none.
+    /// Calls `read` with the evidence for a database in this incarnation; `None` if there is none.
     pub(super) fn with_evidence<T>(
         &self,
         database: &DatabaseName,
-        lineage: Lineage,
+        incarnation: Incarnation,
         read: impl FnOnce(&Evidence) -> Option<T>,
     ) -> Option<T> {
         let state = self.state.lock();
-        let (_, evidence) = state.evidence.get(database).filter(|(known, _)| *known == lineage)?;
+        let (_, evidence) = state.evidence.get(database).filter(|(known, _)| *known == incarnation)?;
         read(evidence)
     }
 

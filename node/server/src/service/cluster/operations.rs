@@ -10,13 +10,12 @@ use seawall_host::probe::sometimes;
 use seawall_host::task;
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1;
 use seawall_proto::v1::change_membership_request::Goal as Wanted;
 use seawall_proto::v1::change_membership_response::{Outcome, Refusal, Waiting};
 use seawall_proto::v1::get_membership_response;
-use seawall_replica::consensus::{KnownMembership, MemberProgress, StepError};
-use seawall_replica::consensus::{ProposeError, Replica};
+use seawall_replica::consensus::{KnownMembership, MemberProgress, ProposeError, Replica, StepError};
 use seawall_replica::membership::{
     AwaitedUploads, DatabaseNeed, Decision, Exposed, Goal, Listed, Member, MemberView, MembershipView, NewNode,
     Newcomer, OperationLock, Shortfall, Step, decide, differences, outlook, shortfall,
@@ -240,10 +239,10 @@ impl Operations {
         let one = |database: DatabaseName| {
             let view = self.replica.database(&database)?;
             let there = view.destinations.values();
-            let there = there.filter(|one| one.lineage == view.head.lineage && destinations.contains(&one.destination));
+            let there = there.filter(|one| destinations.contains(&one.destination));
             let stored = Txid(there.map(|one| one.watermark).max().unwrap_or_default());
-            let (lineage, head) = (Lineage(view.head.lineage), Txid(view.head.txid));
-            (head > stored).then_some(Exposed { database, lineage, stored, head })
+            let (incarnation, head) = (Incarnation(view.head.incarnation), Txid(view.head.txid));
+            (head > stored).then_some(Exposed { database, incarnation, stored, head })
         };
         self.replica.databases().into_iter().filter_map(one).collect()
     }
@@ -301,16 +300,16 @@ impl Operations {
 /// What a node must have of one database to replace the leader.
 fn need(replica: &Replica, destinations: &[String], name: &DatabaseName) -> Option<DatabaseNeed> {
     let view = replica.database(name)?;
-    let lineage = Lineage(view.head.lineage);
-    // A destination that has nothing of this lineage yet needs all of it.
+    let incarnation = Incarnation(view.head.incarnation);
+    // A destination that has nothing yet needs all of it.
     let watermark = |name: &String| {
-        let progress = view.destinations.get(name).filter(|progress| progress.lineage == lineage.0);
+        let progress = view.destinations.get(name);
         let needs = progress.is_none_or(|progress| !progress.detached);
         needs.then(|| (name.clone(), Txid(progress.map_or(0, |progress| progress.watermark))))
     };
     let watermarks = destinations.iter().filter_map(watermark).collect();
-    let held_after = replica.held_after(name, lineage);
-    Some(DatabaseNeed { lineage, head: Txid(view.head.txid), held_after, watermarks })
+    let held_after = replica.held_after(name, incarnation);
+    Some(DatabaseNeed { incarnation, head: Txid(view.head.txid), held_after, watermarks })
 }
 
 /// Where to ask instead, or why this node does not know at the moment, though it may lead. The client then looks for

@@ -53,7 +53,8 @@ impl ClusterService {
             let removal = v1::Removal { due_ms, at_destinations: request.at_destinations };
             (Step::Schedule(removal), Outcome::DueMs(due_ms))
         };
-        let remove = v1::RemoveCommand { database: database.to_string(), lineage: view.head.lineage, step: Some(step) };
+        let remove =
+            v1::RemoveCommand { database: database.to_string(), incarnation: view.head.incarnation, step: Some(step) };
         let command = v1::Command { command: Some(Command::Remove(remove)) };
         if let Applied::Refused { message, .. } = self.replica.propose(command, Bytes::new()).await? {
             return Ok(Outcome::Refused(message));

@@ -16,7 +16,7 @@ use seawall_host::probe::{mutant, sometimes};
 use seawall_host::time::{self, Instant, UnixMillis};
 use seawall_host::{random, task};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Epoch, Lineage, Txid};
+use seawall_proto::position::{Epoch, Incarnation, Txid};
 use seawall_proto::segment::is_quick;
 use seawall_proto::v1::{self, append_response as answer};
 use seawall_replica::consensus::ProposeError;
@@ -71,7 +71,7 @@ enum Event {
 struct AppendStream {
     shared: Arc<Shared>,
     database: DatabaseName,
-    lineage: Lineage,
+    incarnation: Incarnation,
     epoch: Epoch,
     term: u64,
     /// A random id, which distinguishes its parts from those of any other stream.
@@ -181,7 +181,7 @@ fn open_stream(shared: Arc<Shared>, open: v1::AppendOpen) -> Result<AppendStream
     let Some(view) = shared.replica.database(&database) else {
         return Err(refusal(Invalid, format!("there is no database `{database}`: claim it first")));
     };
-    let (lineage, epoch) = (Lineage(open.lineage), Epoch(open.epoch));
+    let (incarnation, epoch) = (Incarnation(open.incarnation), Epoch(open.epoch));
     let refused = |reason, message: String| refusal(reason, message).with_head(Some(view.head.clone()));
     if epoch > view.epoch {
         return Err(refused(Invalid, format!("epoch {epoch} was never granted; the newest is {}", view.epoch)));
@@ -190,8 +190,8 @@ fn open_stream(shared: Arc<Shared>, open: v1::AppendOpen) -> Result<AppendStream
         sometimes("stream of an older epoch refused");
         return Err(refused(Fenced, format!("`{}` claimed `{database}` with epoch {}", view.agent_label, view.epoch)));
     }
-    if lineage.0 != view.head.lineage {
-        return Err(refused(NotAdjacent, format!("the database is at lineage {}, not {lineage}", view.head.lineage)));
+    if incarnation.0 != view.head.incarnation {
+        return Err(refused(NotAdjacent, "the database was removed, and has come again".to_owned()));
     }
     let holder = Holder { agent_id: open.agent_id, label: view.agent_label.clone(), epoch };
     let id = random::u64();
@@ -207,7 +207,7 @@ fn open_stream(shared: Arc<Shared>, open: v1::AppendOpen) -> Result<AppendStream
     Ok(AppendStream {
         shared,
         database,
-        lineage,
+        incarnation,
         epoch,
         term,
         id,
@@ -370,12 +370,11 @@ impl AppendStream {
         let reached = part.is_last.then(|| v1::Head { txid: part.last, ..v1::Head::default() });
         let append = v1::AppendCommand {
             database: self.database.to_string(),
-            lineage: self.lineage.0,
+            incarnation: self.incarnation.0,
             epoch: self.epoch.0,
             part: Some(part),
             payload_len: payload_len as u32,
             stream: self.id,
-            time_ms: self.shared.time_ms(),
         };
         let command = v1::Command { command: Some(v1::command::Command::Append(append)) };
         let mut outcome = self.shared.replica.submit(command, payload).await;
@@ -390,7 +389,7 @@ impl AppendStream {
     fn tell_if_back(&self, part: &v1::SegmentPart) {
         let newest = part.first.saturating_sub(1);
         let after = Txid(newest.saturating_sub(RECENT));
-        let records = self.shared.replica.segments(&self.database, self.lineage, after, RECENT as usize);
+        let records = self.shared.replica.segments(&self.database, self.incarnation, after, RECENT as usize);
         let is_it = |record: &&SegmentRecord| record.last.0 < newest && record.checksum_after.0 == part.checksum_after;
         if let Some(earlier) = records.iter().rev().find(is_it) {
             tracing::warn!(

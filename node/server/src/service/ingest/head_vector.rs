@@ -1,13 +1,11 @@
 //! The hashes of a database's pages at its head, against which appends are verified before they are proposed.
 
 use seawall_host::probe::mutant;
-use seawall_proto::FRAME_HEADER_BYTES;
-use seawall_proto::MAX_PART_BYTES;
 use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Lineage, PageNumber, PageSize, Position, Txid};
+use seawall_proto::position::{PageNumber, PageSize, Position, Txid};
 use seawall_proto::segment::{SegmentDecoder, SegmentEvent, SegmentHeader, SegmentKind, Transaction};
 use seawall_proto::state::{PageVector, StateProof};
-use seawall_proto::v1;
+use seawall_proto::{FRAME_HEADER_BYTES, MAX_PART_BYTES, v1};
 
 /// Why a part of a segment is not proposed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,10 +41,9 @@ impl HeadVector {
     /// # Errors
     /// A message for people, if they do not.
     pub(super) fn new(head: &v1::Head, hashes: Vec<u64>) -> Result<Self, String> {
-        let position =
-            Position { lineage: Lineage(head.lineage), txid: Txid(head.txid), checksum: Checksum(head.checksum) };
+        let position = Position::from(head);
         if position.txid == Txid::NONE {
-            return Ok(Self { state: StateProof::empty(position.lineage), open: None });
+            return Ok(Self { state: StateProof::empty(), open: None });
         }
         let page_size = PageSize::new(head.page_size).map_err(|error| error.to_string())?;
         let pages = PageVector::from_records(page_size, hashes.into_iter().map(Checksum).collect());
@@ -119,11 +116,14 @@ impl HeadVector {
     fn claimed_header(&self, part: &v1::SegmentPart) -> Result<SegmentHeader, VerifyError> {
         let header = SegmentHeader {
             page_size: PageSize::new(part.page_size).map_err(invalid)?,
-            lineage: self.position().lineage,
             first: Txid(part.first),
             last: Txid(part.last),
             checksum_before: Checksum(part.checksum_before),
-            kind: if part.resync { SegmentKind::Resync } else { SegmentKind::Log },
+            kind: match part.resync {
+                true if part.first < part.last => SegmentKind::Squashed,
+                true => SegmentKind::Resync,
+                false => SegmentKind::Log,
+            },
         };
         header.validate().map_err(invalid)?;
         Ok(header)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1;
 use seawall_replica::store::image::ImageError;
 use tonic::Status;
@@ -22,15 +22,15 @@ impl Shared {
         request: v1::PageHashesRequest,
     ) -> Result<BoxStream<'static, Result<v1::PageHashesChunk, Status>>, Status> {
         let database: DatabaseName = request.database.parse().map_err(|error| invalid(&error))?;
-        let (lineage, txid) = (Lineage(request.lineage), Txid(request.txid));
+        let (incarnation, txid) = (Incarnation(request.incarnation), Txid(request.txid));
         if txid == Txid::NONE {
             return Ok(stream::empty().boxed());
         }
-        let reader = self.images.reader_from(&database, lineage, txid, FOLD_WAIT).await;
+        let reader = self.images.reader_from(&database, incarnation, txid, FOLD_WAIT).await;
         let reader = reader.map_err(|error| status(&error))?;
         let held = reader.manifest().position.txid;
         if held != txid {
-            let message = format!("the image of {database}@{lineage} is at txid {held} already: read the head again");
+            let message = format!("the image of {database} is at txid {held} already: read the head again");
             return Err(Status::failed_precondition(message));
         }
         let chunks = reader.hashes(HASHES_AT_ONCE).map_ok(|hashes| v1::PageHashesChunk { hashes });

@@ -6,10 +6,9 @@ use std::time::Duration;
 use seawall_host::net::{Channel, ChannelOptions, Credentials};
 use seawall_host::probe::sometimes;
 use seawall_host::time;
-use seawall_proto::MAX_MESSAGE_BYTES;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::v1;
 use seawall_proto::v1::ingest_client::IngestClient;
+use seawall_proto::{MAX_MESSAGE_BYTES, v1};
 use tonic::{Code, Status};
 
 use super::Shared;
@@ -66,7 +65,8 @@ async fn hashes_from(
     let options = ChannelOptions { connect_timeout: RESPONSE_TIMEOUT, ..options };
     let mut client = IngestClient::new(Channel::new(&address, options)).max_decoding_message_size(MAX_MESSAGE_BYTES);
     let late = |_: time::Elapsed| Status::deadline_exceeded("it does not answer");
-    let request = v1::PageHashesRequest { database: database.to_string(), lineage: head.lineage, txid: head.txid };
+    let request =
+        v1::PageHashesRequest { database: database.to_string(), incarnation: head.incarnation, txid: head.txid };
     let answered = time::timeout(RESPONSE_TIMEOUT, client.page_hashes(request)).await.map_err(late)?;
     let mut chunks = answered?.into_inner();
     let mut hashes = Vec::new();

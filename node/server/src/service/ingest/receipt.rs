@@ -7,14 +7,13 @@ use futures::future::{Either, select};
 use seawall_host::probe::mutant;
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1;
 use seawall_replica::state::DatabaseView;
 use tonic::Status;
+use v1::await_receipt_response::{Outcome, Receipt};
 
 use super::Shared;
-
-use v1::await_receipt_response::{Outcome, Receipt};
 
 /// Why there is no receipt of destinations if there are none.
 const NO_DESTINATION: &str = "add one under `destinations`, or ask for `--receipt quorum`";
@@ -22,15 +21,15 @@ const NO_DESTINATION: &str = "add one under `destinations`, or ask for `--receip
 /// How far the `wanted` destinations are. Pure.
 pub(crate) fn receipt(
     view: Option<&DatabaseView>,
-    lineage: Lineage,
+    incarnation: Incarnation,
     txid: Txid,
     wanted: &[String],
     errors: impl Fn(&str) -> Option<String>,
 ) -> Receipt {
+    let view = view.filter(|view| view.head.incarnation == incarnation.0);
     let mut receipt = Receipt { reached: true, ..Receipt::default() };
     for name in wanted {
-        let progress = view.and_then(|view| view.destinations.get(name));
-        let watermark = progress.filter(|progress| progress.lineage == lineage.0).map_or(0, |it| it.watermark);
+        let watermark = view.and_then(|view| view.destinations.get(name)).map_or(0, |progress| progress.watermark);
         receipt.destinations.insert(name.clone(), watermark);
         if watermark < txid.0 {
             receipt.reached = false;
@@ -45,7 +44,7 @@ pub(crate) fn receipt(
 impl Shared {
     pub(super) async fn await_receipt(&self, request: v1::AwaitReceiptRequest) -> Result<Outcome, Status> {
         let database: DatabaseName = request.database.parse().map_err(|error| invalid(&error))?;
-        let (lineage, txid) = (Lineage(request.lineage), Txid(request.txid));
+        let (incarnation, txid) = (Incarnation(request.incarnation), Txid(request.txid));
         let configured = self.fanout.destinations().names();
         let mut wanted = if request.destinations.is_empty() { configured.clone() } else { request.destinations };
         if request.until_safe && self.replica.cluster().members.iter().filter(|member| member.is_voter).count() > 1 {
@@ -73,11 +72,11 @@ impl Shared {
             let fenced_off = self.fanout.fence_changed();
             let view = self.replica.database(&database);
             let view = view.ok_or_else(|| Status::not_found(format!("there is no database `{database}`")))?;
-            if lineage.0 < view.head.lineage {
-                return Err(Status::failed_precondition(format!("`{database}` has moved on to another lineage")));
+            if incarnation.0 < view.head.incarnation {
+                return Err(Status::failed_precondition(format!("`{database}` was removed, and has come again")));
             }
             let errors = |name: &str| self.fanout.last_error(&database, name);
-            let mut receipt = receipt(Some(&view), lineage, txid, &wanted, errors);
+            let mut receipt = receipt(Some(&view), incarnation, txid, &wanted, errors);
             // Whoever took over at one destination may not have read the others.
             let fenced = if wanted.is_empty() { Vec::new() } else { self.fanout.fenced_at(&database) };
             let is_anywhere = receipt.destinations.values().any(|has| *has >= txid.0);
@@ -88,7 +87,7 @@ impl Shared {
                 receipt.errors.extend(fenced.into_iter().map(|(name, fenced)| (name, fenced.message)));
                 return Ok(Outcome::Receipt(receipt));
             }
-            if !is_asked_for && view.head.lineage == lineage.0 && view.head.txid >= txid.0 {
+            if !is_asked_for && view.head.incarnation == incarnation.0 && view.head.txid >= txid.0 {
                 is_asked_for = true;
                 let fenced = fenced.into_iter().map(|(name, _)| name);
                 self.fanout.close_window(&database, txid, &fenced.chain(wanted.iter().cloned()).collect::<Vec<_>>());
@@ -117,24 +116,21 @@ mod tests {
 
     use super::*;
 
-    fn view(watermarks: &[(&str, u64, u64)]) -> DatabaseView {
-        let progress = |&(name, lineage, watermark): &(&str, u64, u64)| {
-            (name.to_owned(), v1::DestinationProgress { lineage, watermark, ..Default::default() })
+    fn view(watermarks: &[(&str, u64)]) -> DatabaseView {
+        let progress = |&(name, watermark): &(&str, u64)| {
+            (name.to_owned(), v1::DestinationProgress { watermark, ..Default::default() })
         };
         DatabaseView {
-            head: v1::Head::default(),
+            head: v1::Head { incarnation: 1, ..v1::Head::default() },
             is_arriving: false,
             epoch: Epoch(1),
             agent_id: 1,
             agent_label: String::new(),
-            forced_in: Epoch(0),
             claimed_at: 0,
             file: None,
-            displaced_copy: 0,
             destinations: watermarks.iter().map(progress).collect(),
             verifications: Default::default(),
-            origin: Default::default(),
-            ages: seawall_replica::state::Ages::default(),
+            generation: Default::default(),
             removal: None,
             name_key: None,
         }
@@ -142,18 +138,18 @@ mod tests {
 
     #[test]
     fn is_reached_when_every_destination_asked_for_has_the_txid() {
-        let view = view(&[("a", 1, 7), ("b", 1, 6), ("old", 2, 99)]);
+        let view = view(&[("a", 7), ("b", 6)]);
         let get = |names: &[&str]| {
             let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-            receipt(Some(&view), Lineage(1), Txid(7), &names, |name| (name == "b").then(|| "away".to_owned()))
+            receipt(Some(&view), Incarnation(1), Txid(7), &names, |name| (name == "b").then(|| "away".to_owned()))
         };
         assert!(get(&["a"]).reached && get(&["a"]).errors.is_empty());
         let both = get(&["a", "b"]);
         assert!(!both.reached);
         assert_eq!((both.destinations["a"], both.destinations["b"]), (7, 6));
         assert_eq!(both.errors.get("b").map(String::as_str), Some("away"));
-        // Progress of another lineage says nothing of this one.
-        assert_eq!(get(&["old"]).destinations["old"], 0);
-        assert!(!get(&["old", "never"]).reached);
+        assert!(!get(&["a", "never"]).reached);
+        // It says nothing of another database with the same name.
+        assert!(!receipt(Some(&view), Incarnation(2), Txid(7), &["a".to_owned()], |_| None).reached);
     }
 }

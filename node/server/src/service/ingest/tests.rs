@@ -13,7 +13,7 @@ use seawall_destination::{DestinationConfig, DestinationOptions, Retention, Veri
 use seawall_host::net::{Address, Channel, ChannelOptions};
 use seawall_host::real::free_port;
 use seawall_host::time;
-use seawall_proto::position::{Lineage, Txid};
+use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1::append_request::Message;
 use seawall_proto::v1::append_response::{Outcome, Reason, Refused};
 use seawall_proto::v1::ingest_client::IngestClient;
@@ -109,8 +109,8 @@ struct Stream {
 impl Stream {
     async fn open(client: &mut Client, agent_id: u64, epoch: u64) -> Self {
         let (requests, receiver) = mpsc::channel(1000);
-        let lineage = head(client).await.0.lineage;
-        let open = v1::AppendOpen { database: "app".to_owned(), lineage, epoch, agent_id, database_bytes: 0 };
+        let incarnation = head(client).await.0.incarnation;
+        let open = v1::AppendOpen { database: "app".to_owned(), incarnation, epoch, agent_id, database_bytes: 0 };
         requests.send(v1::AppendRequest { message: Some(Message::Open(open)) }).await.unwrap();
         let answers = client.append(ReceiverStream::new(receiver)).await.unwrap().into_inner();
         Self { requests, answers }
@@ -163,6 +163,16 @@ async fn head(client: &mut Client) -> (v1::Head, u64) {
     }
 }
 
+/// That of the database, which is drawn at its first claim.
+fn incarnation(node: &Node) -> Incarnation {
+    Incarnation(node.replica().database(&"app".parse().unwrap()).unwrap().head.incarnation)
+}
+
+/// The head that `node` reports if it has the state of `model`.
+fn head_of(node: &Node, model: &Model) -> v1::Head {
+    v1::Head { incarnation: incarnation(node).0, ..model.head() }
+}
+
 #[tokio::test]
 async fn an_agent_claims_appends_and_is_fenced_by_the_next() {
     let directory = tempfile::tempdir().unwrap();
@@ -172,16 +182,16 @@ async fn an_agent_claims_appends_and_is_fenced_by_the_next() {
     let claim_response::Outcome::Granted(granted) = claim(&mut client, 1, false).await else { panic!("not granted") };
     let head_then = granted.head.unwrap();
     assert_eq!((granted.epoch, head_then.txid), (1, 0));
-    model.lineage = Lineage(head_then.lineage);
     let mut stream = Stream::open(&mut client, 1, 1).await;
     // Pipelined, whole and in parts.
     for (fill, part_bytes) in [(1, 1 << 19), (2, 300), (3, 100), (4, 1 << 19)] {
         stream.send(&segment(&mut model, 10 + u32::from(fill), fill, part_bytes)).await;
     }
     stream.wait_committed(model.txid).await;
-    assert_eq!(head(&mut client).await, (model.head(), 1));
+    assert_eq!(head(&mut client).await, (head_of(&node, &model), 1));
 
-    let hashes = v1::PageHashesRequest { database: "app".to_owned(), lineage: model.lineage.0, txid: model.txid.0 };
+    let hashes =
+        v1::PageHashesRequest { database: "app".to_owned(), incarnation: incarnation(&node).0, txid: model.txid.0 };
     let hashes: Vec<_> = client.page_hashes(hashes).await.unwrap().into_inner().try_collect().await.unwrap();
     assert_eq!(hashes.into_iter().flat_map(|chunk| chunk.hashes).collect::<Vec<_>>(), model.hashes());
 
@@ -189,8 +199,13 @@ async fn an_agent_claims_appends_and_is_fenced_by_the_next() {
     let held = claim(&mut client, 2, false).await;
     let claim_response::Outcome::Held(held) = held else { panic!("{held:?}") };
     assert_eq!((held.agent_label.as_str(), held.epoch), ("agent 1", 1));
-    let claim_response::Outcome::Granted(granted) = claim(&mut client, 2, true).await else { panic!("not granted") };
-    assert_eq!((granted.epoch, granted.head), (2, Some(model.head())));
+    let refused = claim(&mut client, 2, true).await;
+    assert!(matches!(refused, claim_response::Outcome::Refused(_)), "nothing speaks for its file: {refused:?}");
+    let copy = v1::ClaimRequest { checksum: Some(model.checksum().0), ..take_over::request(2) };
+    let claim_response::Outcome::Granted(granted) = take_over::outcome(&mut client, copy).await else {
+        panic!("not granted")
+    };
+    assert_eq!((granted.epoch, granted.head), (2, Some(head_of(&node, &model))));
     assert_eq!(stream.wait_refused().await.reason(), Reason::Fenced);
     let mut stale = Stream::open(&mut client, 1, 1).await;
     assert_eq!(stale.wait_refused().await.reason(), Reason::Fenced);
@@ -199,7 +214,7 @@ async fn an_agent_claims_appends_and_is_fenced_by_the_next() {
     let mut stream = Stream::open(&mut client, 2, 2).await;
     stream.send(&segment(&mut model, 8, 9, 1 << 19)).await;
     stream.wait_committed(model.txid).await;
-    assert_eq!(head(&mut client).await, (model.head(), 2));
+    assert_eq!(head(&mut client).await, (head_of(&node, &model), 2));
 
     node.shutdown(TIMEOUT).await;
 }
@@ -222,7 +237,6 @@ async fn a_segment_that_lies_about_its_pages_is_never_accepted() {
     let (node, mut client) = start(directory.path()).await;
     let mut model = Model::new();
     assert!(matches!(claim(&mut client, 1, false).await, claim_response::Outcome::Granted(_)));
-    model.lineage = Lineage(head(&mut client).await.0.lineage);
     let mut stream = Stream::open(&mut client, 1, 1).await;
     stream.send(&segment(&mut model, 10, 1, 1 << 19)).await;
     stream.wait_committed(model.txid).await;
@@ -234,7 +248,7 @@ async fn a_segment_that_lies_about_its_pages_is_never_accepted() {
     poison.last_mut().unwrap().commit_time_ms = model.commit_time_ms() + 1;
     stream.send(&poison).await;
     let refused = stream.wait_refused().await;
-    assert_eq!((refused.reason(), refused.head), (Reason::Invalid, Some(model.head())));
+    assert_eq!((refused.reason(), refused.head), (Reason::Invalid, Some(head_of(&node, &model))));
     assert!(refused.message.contains("gives checksum"), "{}", refused.message);
 
     // Nothing is stuck: the same agent opens another stream, and what does not continue the head is told so.
@@ -245,9 +259,9 @@ async fn a_segment_that_lies_about_its_pages_is_never_accepted() {
     segment(&mut ahead, 12, 3, 1 << 19);
     stream.send(&segment(&mut ahead, 12, 4, 1 << 19)).await;
     let refused = stream.wait_refused().await;
-    assert_eq!((refused.reason(), refused.head), (Reason::NotAdjacent, Some(model.head())));
+    assert_eq!((refused.reason(), refused.head), (Reason::NotAdjacent, Some(head_of(&node, &model))));
 
-    let image = node.images().get(&"app".parse().unwrap(), model.lineage).unwrap();
+    let image = node.images().get(&"app".parse().unwrap(), incarnation(&node)).unwrap();
     image.wait_folded(model.txid, TIMEOUT).await.unwrap();
     let snapshot: Vec<Bytes> = image.reader(TIMEOUT).await.unwrap().snapshot().try_collect().await.unwrap();
     assert_eq!(Model::from_snapshot(snapshot), model);
@@ -260,18 +274,17 @@ async fn an_image_follows_its_database_however_long_somebody_reads_it() {
     let (node, mut client) = start(directory.path()).await;
     let mut model = Model::new();
     assert!(matches!(claim(&mut client, 1, false).await, claim_response::Outcome::Granted(_)));
-    model.lineage = Lineage(head(&mut client).await.0.lineage);
     let mut stream = Stream::open(&mut client, 1, 1).await;
     stream.send(&segment(&mut model, 10, 1, 1 << 19)).await;
     stream.wait_committed(model.txid).await;
 
     // Like a snapshot that a slow destination takes long to accept.
     let database = "app".parse().unwrap();
-    let reader = node.images().reader_from(&database, model.lineage, model.txid, TIMEOUT).await.unwrap();
+    let reader = node.images().reader_from(&database, incarnation(&node), model.txid, TIMEOUT).await.unwrap();
     let then = model.clone();
     stream.send(&segment(&mut model, 12, 2, 1 << 19)).await;
     stream.wait_committed(model.txid).await;
-    node.images().get(&database, model.lineage).unwrap().wait_folded(model.txid, TIMEOUT).await.unwrap();
+    node.images().get(&database, incarnation(&node)).unwrap().wait_folded(model.txid, TIMEOUT).await.unwrap();
     let read: Vec<Bytes> = reader.snapshot().try_collect().await.unwrap();
     assert_eq!(Model::from_snapshot(read), then);
     node.shutdown(TIMEOUT).await;
@@ -283,15 +296,14 @@ async fn a_receipt_closes_the_window_and_names_what_is_wrong() {
     let (node, mut client) = start(directory.path()).await;
     let mut model = Model::new();
     assert!(matches!(claim(&mut client, 1, false).await, claim_response::Outcome::Granted(_)));
-    model.lineage = Lineage(head(&mut client).await.0.lineage);
     let mut stream = Stream::open(&mut client, 1, 1).await;
     stream.send(&segment(&mut model, 10, 1, 1 << 19)).await;
     stream.wait_committed(model.txid).await;
 
-    let lineage = model.lineage.0;
+    let incarnation = incarnation(&node).0;
     let request = |destinations: &[&str], txid: Txid, timeout_ms| v1::AwaitReceiptRequest {
         database: "app".to_owned(),
-        lineage,
+        incarnation,
         txid: txid.0,
         destinations: destinations.iter().map(|name| (*name).to_owned()).collect(),
         timeout_ms,
@@ -361,12 +373,11 @@ async fn a_leader_with_a_damaged_image_goes_on_and_takes_in_anothers() {
     let mut client = IngestClient::new(Channel::new(node.address(), ChannelOptions::default()));
     let mut model = Model::new();
     assert!(matches!(claim(&mut client, 1, false).await, claim_response::Outcome::Granted(_)));
-    model.lineage = Lineage(head(&mut client).await.0.lineage);
     let mut stream = Stream::open(&mut client, 1, 1).await;
     let database = "app".parse().unwrap();
     let shortening = async {
         // Until the log no longer has how it began.
-        while node.replica().held_after(&database, model.lineage) == Txid::NONE {
+        while node.replica().held_after(&database, incarnation(node)) == Txid::NONE {
             let fill = model.txid.0 as u8;
             stream.send(&segment(&mut model, 20, fill, 1 << 19)).await;
             stream.wait_committed(model.txid).await;
@@ -376,7 +387,7 @@ async fn a_leader_with_a_damaged_image_goes_on_and_takes_in_anothers() {
     time::timeout(TIMEOUT, shortening).await.expect("the log is cut short");
     drop(stream);
 
-    let image = node.images().get(&database, model.lineage).unwrap();
+    let image = node.images().get(&database, incarnation(node)).unwrap();
     image.wait_folded(model.txid, TIMEOUT).await.unwrap();
     image.checkpoint().await.unwrap();
     let file = pages_file(&directory.path().join(format!("n{}/images", leads + 1)));

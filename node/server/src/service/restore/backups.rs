@@ -4,14 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
-use seawall_destination::{Destination, NamedDestination};
+use seawall_destination::NamedDestination;
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::object_name::{GENERATIONS, ObjectName};
+use seawall_proto::object_name::GENERATIONS;
+use seawall_proto::position::Txid;
 use seawall_proto::v1::ListBackupsResponse;
+use seawall_replica::state::DatabaseView;
 
 use super::RestoreService;
-use crate::restore::{Origins, find_databases, list_all, list_segments};
+use crate::backup::Backup;
+use crate::restore::{Listing, SourceObject, find_databases};
 use crate::security::Caller;
 
 /// A destination that has not listed a database's objects after this long counts as unreachable, so that the answer about
@@ -26,27 +29,44 @@ const ENCRYPTED: &str = "its objects are encrypted, and nodes have no identity: 
 /// Names in one message.
 const NAMES_AT_ONCE: usize = 1000;
 
-/// The segments of a database with their sizes, and the origins of their lineages.
-type Listed = (Vec<(ObjectName, u64)>, Origins);
-
 impl RestoreService {
-    /// The objects and origins of a database at a destination, or why there are none to be read.
+    /// What a destination has of a database, or why there is nothing to be read. `view` is what the cluster has.
     pub(super) async fn list(
         &self,
         named: &NamedDestination,
         name: &DatabaseName,
-        is_known: bool,
-    ) -> Result<Listed, String> {
+        view: Option<&DatabaseView>,
+    ) -> Result<Listing, String> {
         // Otherwise, a restore of many databases would wait the full time again for each.
         if self.hangs.lock().is_suspect(&named.name, Instant::now()) {
             let few = format!("{name}/{GENERATIONS}");
             let probed = time::timeout(PROBE_TIMEOUT, named.destination.list(&few)).await;
             probed.map(drop).map_err(|time::Elapsed| "it still does not answer")?;
         }
-        time::timeout(LIST_TIMEOUT, list_readable(&*named.destination, name, is_known)).await.unwrap_or_else(|_| {
+        time::timeout(LIST_TIMEOUT, self.list_readable(named, name, view)).await.unwrap_or_else(|_| {
             self.hangs.lock().note(&named.name, Instant::now());
             Err(format!("it did not list its objects within {LIST_TIMEOUT:?}"))
         })
+    }
+
+    async fn list_readable(
+        &self,
+        named: &NamedDestination,
+        name: &DatabaseName,
+        view: Option<&DatabaseView>,
+    ) -> Result<Listing, String> {
+        let is_encrypted = named.destination.encryption().is_some();
+        if is_encrypted && view.is_some() {
+            return Err(ENCRYPTED.to_owned());
+        }
+        let backup = Backup::read(&*named.destination, name).await.map_err(|error| error.to_string())?;
+        if is_encrypted && backup.newest().is_some() {
+            return Err(ENCRYPTED.to_owned());
+        }
+        let own = view.map(|view| view.state().ancestry).unwrap_or_default();
+        let backup = if own.txid() > Txid::NONE { backup.seen_by(&self.replica.cluster_uuid(), &own) } else { backup };
+        let origin = named.name.as_str().into();
+        Ok(Listing::of(&backup, |segment| SourceObject::listed(&origin, segment.name, segment.size)))
     }
 
     /// The messages that list the databases that only destinations have, as far as `caller` may see them.
@@ -81,19 +101,7 @@ impl RestoreService {
     fn is_unknown(&self, name: &DatabaseName) -> bool {
         match self.replica.database(name) {
             Some(view) => view.head.txid == 0,
-            None => self.replica.removed_lineages(name).is_empty(),
+            None => self.replica.removed_incarnations(name).is_empty(),
         }
     }
-}
-
-/// The objects and origins of a database at a destination, or why a node cannot serve them. If the database `is_known`
-/// to the cluster, it has some there.
-async fn list_readable(destination: &dyn Destination, name: &DatabaseName, is_known: bool) -> Result<Listed, String> {
-    if destination.encryption().is_none() {
-        return list_all(destination, name, &Origins::new()).await.map_err(|error| error.to_string());
-    }
-    if is_known || !list_segments(destination, name).await.map_err(|error| error.to_string())?.is_empty() {
-        return Err(ENCRYPTED.to_owned());
-    }
-    Ok(Default::default())
 }

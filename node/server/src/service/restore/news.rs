@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::position::{Position, Txid};
+use seawall_proto::position::{Incarnation, Position, Txid};
 use seawall_proto::v1;
 use tonic::Status;
 
 use super::pieces::{described, group};
 use super::{MAX_OBJECTS, RestoreService};
+use super::{own_listing, response};
+use crate::restore::Listing;
 
 /// How long to wait for something new. After that, this node checks that it has not lost contact with the cluster.
 const NEWS_WITHIN: Duration = Duration::from_secs(5);
@@ -26,19 +28,18 @@ impl RestoreService {
     ) -> Result<Option<v1::DescribeResponse>, Status> {
         let deadline = Instant::now() + NEWS_WITHIN;
         let mut seen = 0;
-        while let Some(head) = self.replica.database(name).map(|view| view.head) {
-            if head.lineage != known.lineage.0 {
-                break;
-            }
+        let cluster = self.replica.cluster_uuid();
+        while let Some(view) = self.replica.database(name).filter(|view| view.has_newest_state(&cluster)) {
+            let (incarnation, head) = (Incarnation(view.head.incarnation), Txid(view.head.txid));
             // This node may be behind the one that answered last.
-            if head.txid > known.txid.0 {
-                if !self.log_leads_on(name, known) {
+            if head > known.txid {
+                if !self.log_leads_on(name, incarnation, known) {
                     break;
                 }
-                let records = self.records(name, known.lineage, known.txid, Txid(head.txid));
-                let objects: Vec<v1::RestoreObject> = group(&records).into_iter().map(described).collect();
-                let is_next = objects.first().is_some_and(|first| first.first <= known.txid.next().0);
-                let answer = v1::DescribeResponse { head: Some(head), objects, ..Default::default() };
+                let records = self.records(name, incarnation, known.txid, head);
+                let objects: Vec<_> = group(&records).into_iter().map(described).collect();
+                let is_next = objects.first().is_some_and(|first| first.name.first <= known.txid.next());
+                let answer = response(Listing { objects, ..own_listing(&view, &cluster) });
                 return Ok(Some(answer).filter(|answer| is_next && answer.objects.len() <= MAX_OBJECTS));
             }
             if seen > 0 {
@@ -48,7 +49,7 @@ impl RestoreService {
                 Ok(counter) => seen = counter,
                 Err(time::Elapsed) => {
                     let stale = self.catch_up(allow_stale).await?;
-                    return Ok(Some(v1::DescribeResponse { head: Some(head), stale, ..Default::default() }));
+                    return Ok(Some(v1::DescribeResponse { stale, ..response(own_listing(&view, &cluster)) }));
                 }
             }
         }
@@ -56,15 +57,15 @@ impl RestoreService {
     }
 
     /// Whether this node's log has everything after the state `known`.
-    fn log_leads_on(&self, name: &DatabaseName, known: Position) -> bool {
+    fn log_leads_on(&self, name: &DatabaseName, incarnation: Incarnation, known: Position) -> bool {
         // The log has at least everything that the image could still lose.
-        let image = self.images.get(name, known.lineage);
+        let image = self.images.get(name, incarnation);
         let is_kept = image.is_none_or(|image| known.txid >= image.status().durable);
-        self.is_state(name, known) && (is_kept || self.replica.held_after(name, known.lineage) <= known.txid)
+        self.is_state(name, incarnation, known) && (is_kept || self.replica.held_after(name, incarnation) <= known.txid)
     }
 
     /// Whether the cluster committed this state, as far as the position log still knows.
-    pub(super) fn is_state(&self, name: &DatabaseName, state: Position) -> bool {
-        self.replica.checksum_at(name, state.lineage, state.txid) == Some(state.checksum)
+    pub(super) fn is_state(&self, name: &DatabaseName, incarnation: Incarnation, state: Position) -> bool {
+        self.replica.checksum_at(name, incarnation, state.txid) == Some(state.checksum)
     }
 }

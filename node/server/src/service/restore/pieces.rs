@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use seawall_proto::object_name::Level;
+use seawall_proto::object_name::{Level, ObjectName};
 use seawall_proto::v1;
 use seawall_replica::state::SegmentRecord;
 use tonic::Status;
 
 use super::NODE;
+use crate::restore::SourceObject;
 
 /// Adjacent segments of the log are offered as one object up to this size, in bytes.
 pub(super) const GROUP_BYTES: u64 = 8 << 20;
@@ -37,19 +38,17 @@ pub(super) fn group(records: &[SegmentRecord]) -> Vec<&[SegmentRecord]> {
     groups
 }
 
-/// Describes a run of records as an object.
-pub(super) fn described(records: &[SegmentRecord]) -> v1::RestoreObject {
+/// Describes a run of records as an object. A segment that skips txids is a merged one.
+pub(super) fn described(records: &[SegmentRecord]) -> SourceObject {
     let (first, last) = (&records[0], &records[records.len() - 1]);
-    v1::RestoreObject {
-        source: NODE.to_owned(),
-        lineage: last.lineage.0,
-        first: first.first.0,
-        last: last.last.0,
-        checksum_after: last.checksum_after.0,
-        level: Level::Log.to_string(),
-        size: records.iter().map(|record| record.bytes).sum(),
-        commit_time_ms: last.commit_time_ms,
-    }
+    let level = if first.is_skip { Level::Two } else { Level::Log };
+    let name = ObjectName { level, first: first.first, last: last.last, start: 0, checksum_after: last.checksum_after };
+    own_object(name, records.iter().map(|record| record.bytes).sum(), last.commit_time_ms)
+}
+
+/// An object that this node has itself.
+pub(super) fn own_object(name: ObjectName, size: u64, commit_time_ms: i64) -> SourceObject {
+    SourceObject { origin: NODE.into(), route: 0, name, size, commit_time_ms: Some(commit_time_ms) }
 }
 
 /// Cuts pieces to the size of a message, and leaves out what was not requested.
@@ -81,13 +80,13 @@ pub(super) fn window(pieces: PieceStream, offset: u64, length: u64) -> BoxStream
 #[cfg(test)]
 mod tests {
     use seawall_proto::checksum::Checksum;
-    use seawall_proto::position::{Epoch, Lineage, PageSize, Txid};
+    use seawall_proto::position::{Epoch, Incarnation, PageSize, Txid};
 
     use super::*;
 
     fn record(first: u64, last: u64, bytes: u64, page_size: u32) -> SegmentRecord {
         SegmentRecord {
-            lineage: Lineage(1),
+            incarnation: Incarnation(1),
             epoch: Epoch(1),
             first: Txid(first),
             last: Txid(last),
@@ -97,6 +96,7 @@ mod tests {
             page_size: PageSize::new(page_size).unwrap(),
             page_count: 1,
             bytes,
+            is_skip: false,
             entries: Vec::new(),
         }
     }
@@ -110,11 +110,14 @@ mod tests {
             record(11, 12, GROUP_BYTES, 512),
             record(13, 13, GROUP_BYTES + 1, 512),
             record(14, 14, 1, 512),
-            SegmentRecord { checksum_before: Checksum(90), ..record(15, 90, 1, 512) },
+            SegmentRecord { is_skip: true, ..record(15, 90, 1, 512) },
             record(91, 91, 1, 512),
         ];
-        let ranges: Vec<(u64, u64)> =
-            group(&records).into_iter().map(described).map(|object| (object.first, object.last)).collect();
+        let ranges: Vec<(u64, u64)> = group(&records)
+            .into_iter()
+            .map(described)
+            .map(|object| (object.name.first.0, object.name.last.0))
+            .collect();
         assert_eq!(ranges, [(1, 4), (5, 9), (11, 12), (13, 13), (14, 14), (15, 90), (91, 91)]);
         assert!(group(&[]).is_empty());
     }

@@ -2,12 +2,9 @@
 
 use std::time::Duration;
 
-use seawall_destination::{Creation, DestinationError};
-use seawall_host::probe::mutant;
 use seawall_host::time;
-use seawall_proto::object_name::{Level, ObjectName, origin_name};
-use seawall_proto::position::{Lineage, Txid};
-use seawall_proto::v1;
+use seawall_proto::object_name::{Level, ObjectName};
+use seawall_proto::position::Txid;
 use seawall_replica::state::SegmentRecord;
 
 use super::super::expected::{Expected, Hole};
@@ -15,8 +12,8 @@ use super::super::proof::ProveError;
 use super::super::repairer::{Kind, Put, ReplaceError, snapshot_name};
 use super::super::sources::{Source, fill, sources};
 use super::{VerifyError, Visit};
-use crate::fanout::{origin_among, store_origin, with_true_parent};
-use crate::restore::{Listing, SearchScope, SourceObject, list_segments};
+use crate::backup::Backup;
+use crate::restore::SourceObject;
 
 /// Records to read from the position log at a time.
 const RECORDS: usize = 5_000;
@@ -24,36 +21,6 @@ const RECORDS: usize = 5_000;
 const LIST_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Visit<'_> {
-    /// Stores the origin of the cluster's lineage again if it is lost: without it, a restore takes the lineage for a
-    /// fork. Returns `listing`, or a new one that has it.
-    pub(super) async fn replace_origin(&mut self, listing: Listing) -> Result<Listing, VerifyError> {
-        let (named, lineage) = (&self.context.destinations[self.number].named, self.expected.lineage);
-        if self.expected.watermark == Txid::NONE || mutant("lost-origin-not-replaced") {
-            return Ok(listing);
-        }
-        // Nodes cannot read every encrypted one, so it is only lost if it is not listed.
-        let path = format!("{}/{}", self.database, origin_name(lineage));
-        let failed = |error: DestinationError| VerifyError::Destination(error.to_string());
-        let is_listed = !named.destination.list(&path).await.map_err(failed)?.is_empty();
-        // It may have been deleted because the database was removed meanwhile.
-        if is_listed || self.context.replica.database(self.database).is_none_or(|view| !view.is_own(lineage)) {
-            return Ok(listing);
-        }
-        let others: Vec<_> = listing.objects.iter().map(|it| it.name).filter(|name| name.lineage != lineage).collect();
-        let origin = origin_among(&self.context.replica, &*named.destination, self.database, self.view, &others);
-        // If the parent is known, its objects must not count: they may be newer than this lineage by now.
-        let held = self.view.destinations.get(&named.name).and_then(|progress| progress.held).unwrap_or_default();
-        let origin = v1::Origin { parent: self.view.origin.parent.or(origin.parent), record: held.number, ..origin };
-        let origin = with_true_parent(&self.context.replica, named, self.database, self.view, origin);
-        let origin = origin.await.map_err(failed)?;
-        let creation = store_origin(&*named.destination, self.database, lineage, &origin).await.map_err(failed)?;
-        if creation == Creation::AlreadyExists {
-            return Ok(listing);
-        }
-        self.findings.healed(&origin_name(lineage), Kind::Lost, "the cluster's state");
-        Ok(self.source.list(SearchScope::Wide).await?)
-    }
-
     /// What the other destinations list.
     async fn others(&mut self) -> Vec<(usize, Vec<ObjectName>)> {
         if let Some(others) = &self.others {
@@ -65,9 +32,9 @@ impl Visit<'_> {
             if number == self.number || paced.named.destination.encryption().is_some() {
                 continue;
             }
-            let listed = list_segments(&*paced.named.destination, self.database);
+            let listed = self.context.backup(number, self.database);
             match time::timeout(LIST_TIMEOUT, listed).await {
-                Ok(Ok(listed)) => others.push((number, listed.into_iter().map(|(name, _)| name).collect())),
+                Ok(Ok(listed)) => others.push((number, self.shared_with(&listed))),
                 Ok(Err(error)) => tracing::warn!(%error, "cannot use another destination for repairs"),
                 Err(_) => tracing::warn!(
                     destination = paced.named.name,
@@ -79,34 +46,41 @@ impl Visit<'_> {
         others
     }
 
+    /// The names of the objects of another destination's `backup` that are of the cluster's own history.
+    fn shared_with(&self, backup: &Backup) -> Vec<ObjectName> {
+        let own = self.context.replica.database(self.database).map(|view| view.state().ancestry).unwrap_or_default();
+        let shared = own.shared_with(&backup.newest().unwrap_or_default().ancestry);
+        backup.history().map(|segment| segment.name).filter(|name| name.last <= shared).collect()
+    }
+
     /// The records whose segments are in this node's log file, beginning with the one that contains `first`.
-    fn held_records(&self, lineage: Lineage, first: Txid) -> Vec<SegmentRecord> {
-        let replica = &self.context.replica;
-        let after = replica.held_after(self.database, lineage).max(Txid(first.0.saturating_sub(1)));
-        replica.segments(self.database, lineage, after, RECORDS)
+    fn held_records(&self, first: Txid) -> Vec<SegmentRecord> {
+        let (replica, incarnation) = (&self.context.replica, self.repairer.incarnation);
+        let after = replica.held_after(self.database, incarnation).max(Txid(first.0.saturating_sub(1)));
+        replica.segments(self.database, incarnation, after, RECORDS)
     }
 
     /// Fills as much of a hole as possible. Returns what is left of it.
     pub(super) async fn fill(&mut self, hole: Hole) -> Result<Vec<Hole>, VerifyError> {
-        let lineage = self.expected.lineage;
+        let (incarnation, Some(start)) = (self.repairer.incarnation, self.start) else { return Ok(vec![hole]) };
         let mut unfilled = Vec::new();
         let mut next = hole.first;
         while next <= hole.last {
-            let known = self.context.replica.segments(self.database, lineage, Txid(next.0.saturating_sub(1)), 1);
-            // The destination may have used the skipped txids. Then the skip would not continue its state.
-            if let Some(skip) = known.first().filter(|record| record.first <= next && record.may_be_skip()) {
+            let known = self.context.replica.segments(self.database, incarnation, Txid(next.0.saturating_sub(1)), 1);
+            // The cluster has never had the skipped txids.
+            if let Some(skip) = known.first().filter(|record| record.first <= next && record.is_skip) {
                 next = skip.last.next();
                 continue;
             }
-            let records = self.held_records(lineage, next);
+            let records = self.held_records(next);
             // If there are more records than these, nothing is known about what follows them.
             let seen = if records.len() < RECORDS { None } else { records.last().map(|record| record.last) };
             let part = Hole { first: next, last: seen.map_or(hole.last, |seen| seen.min(hole.last)) };
             let others = self.others().await;
-            let filling = fill(part, lineage, &records, &others);
+            let filling = fill(part, &records, &others);
             unfilled.extend(filling.unfilled);
             for source in filling.objects {
-                match self.put(&source, Kind::Lost).await? {
+                match self.put(&source, start, Kind::Lost).await? {
                     Ok(()) => {}
                     Err(cause) => self.findings.problem(format!("cannot replace lost transactions yet: {cause}")),
                 }
@@ -118,8 +92,8 @@ impl Visit<'_> {
     }
 
     /// Replaces an object. The inner `Err` says why that was not possible.
-    async fn put(&mut self, source: &Source, kind: Kind) -> Result<Result<(), String>, VerifyError> {
-        let name = match self.repairer.put(source, kind).await {
+    async fn put(&mut self, source: &Source, start: u64, kind: Kind) -> Result<Result<(), String>, VerifyError> {
+        let name = match self.repairer.put(source, start, kind).await {
             Ok(Put::Replaced(name)) => {
                 let from = match source {
                     Source::Log(_) => "the log",
@@ -138,20 +112,19 @@ impl Visit<'_> {
     }
 
     pub(super) async fn replace_newest_snapshot(&mut self) -> Result<(), VerifyError> {
-        let Expected { lineage, snapshot, .. } = self.expected;
+        let Expected { snapshot, .. } = self.expected;
         let image = self.repairer.image_position();
         let mut found: Vec<Source> = Vec::new();
-        found.extend(
-            image.filter(|at| at.lineage == lineage && at.txid == snapshot).map(|at| Source::Image(snapshot_name(at))),
-        );
-        let is_it =
-            |name: &&ObjectName| name.lineage == lineage && name.level == Level::Snapshot && name.last == snapshot;
+        found.extend(image.filter(|at| at.txid == snapshot).map(|at| Source::Image(snapshot_name(at))));
+        let is_it = |name: &&ObjectName| name.level == Level::Snapshot && name.last == snapshot;
         let others = self.others().await;
         for (number, names) in &others {
             found.extend(names.iter().filter(is_it).map(|name| Source::Destination(*number, *name)));
         }
         for source in found {
-            if self.put(&source, Kind::Lost).await?.is_ok() {
+            if let Some(start) = self.start
+                && self.put(&source, start, Kind::Lost).await?.is_ok()
+            {
                 return self.list().await;
             }
         }
@@ -182,22 +155,19 @@ impl Visit<'_> {
 
     /// Replaces an object from the first source that proves to have it.
     pub(super) async fn replace(&mut self, name: &ObjectName, kind: Kind) -> Result<Result<(), String>, VerifyError> {
-        if !self.view.is_own(name.lineage) {
-            return Ok(Err("it belongs to an earlier cluster's history, which this one continues".to_owned()));
-        }
         if !self.replaced.insert(name.to_string()) {
             return Ok(Err("it was replaced just now, and is damaged again".to_owned()));
         }
         // Later segments may be missing in the log. Reading them will show that.
         let before = Txid(name.first.0.saturating_sub(1));
         let records = match name.level {
-            Level::Log => self.context.replica.segments(self.database, name.lineage, before, RECORDS),
+            Level::Log => self.context.replica.segments(self.database, self.repairer.incarnation, before, RECORDS),
             _ => Vec::new(),
         };
         let others = self.others().await;
         let mut causes = Vec::new();
         for source in sources(name, &records, self.repairer.image_position(), &others) {
-            match self.put(&source, kind).await? {
+            match self.put(&source, name.start, kind).await? {
                 Ok(()) => {
                     self.list().await?;
                     return Ok(Ok(()));

@@ -1,36 +1,22 @@
 //! What the destinations have of a cluster of which no node is left.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
-use futures::future::join_all;
-use futures::{StreamExt, stream};
-use seawall_destination::{Destination, Identities, open_to_read};
-use seawall_proto::cluster_uuid;
+use seawall_destination::{Identities, open_to_read};
+use seawall_proto::cluster_uuid::Uuid;
 use seawall_proto::database_name::DatabaseName;
-use seawall_server::restore::{NewestState, Stored, find_databases, newest_states, origin_of, show_time};
+use seawall_server::restore::{NewestState, show_time};
 
 use super::RecoveredView;
+use super::newest::{Listing, last_recovery, newest_at, txids};
 use crate::commands::error::CommandError;
 use crate::config::{NodeConfig, process_environment};
-
-/// How many origins to read at a time.
-const READS_AT_ONCE: usize = 16;
 
 /// What is left of a cluster.
 pub(super) struct Backups {
     /// The newest uuid that the destinations name.
-    pub(super) cluster: [u8; cluster_uuid::LENGTH],
+    pub(super) cluster: Uuid,
     pub(super) databases: Vec<RecoveredView>,
-}
-
-/// A destination that could be listed.
-struct Listing {
-    name: String,
-    destination: Arc<dyn Destination>,
-    databases: BTreeMap<DatabaseName, (Stored, Option<NewestState>)>,
 }
 
 impl Backups {
@@ -39,16 +25,12 @@ impl Backups {
         let mut opened = Vec::new();
         for wanted in &config.destinations {
             let destination = open_to_read(&wanted.url, &wanted.options, identities.clone(), &process_environment);
-            opened.push((wanted.name.clone(), destination.map_err(|error| CommandError::usage(error.to_string()))?));
+            let destination = destination.map_err(|error| CommandError::usage(error.to_string()))?;
+            // A directory that is not mounted only looks empty.
+            destination.mark_used();
+            opened.push((wanted.name.clone(), destination));
         }
-        let asked = opened.into_iter().map(|(name, destination)| Listing::list(name, destination));
-        let (mut listings, mut failures) = (Vec::new(), Vec::new());
-        for listed in join_all(asked).await {
-            match listed {
-                Ok(listing) => listings.push(listing),
-                Err(failure) => failures.push(failure),
-            }
-        }
+        let (listings, mut failures) = Listing::all(opened).await;
         if listings.iter().all(|listing| listing.databases.is_empty()) {
             if failures.is_empty() {
                 failures.push("the configured destinations have no backups: check their URLs".to_owned());
@@ -56,62 +38,27 @@ impl Backups {
             return Err(CommandError::failure(format!("not recovered: {}", failures.join("; "))));
         }
         failures.iter().for_each(|failure| eprintln!("seawall: {failure}; continuing without it"));
-        Ok(Self { cluster: cluster_of(&listings, &config.cluster_name).await?, databases: newest(&listings) })
+        Ok(Self { cluster: cluster_of(&listings, &config.cluster_name)?, databases: newest(&listings) })
     }
 }
 
-impl Listing {
-    async fn list(name: String, destination: Arc<dyn Destination>) -> Result<Self, String> {
-        // A directory that is not mounted only looks empty.
-        destination.mark_used();
-        let mut found = BTreeMap::new();
-        find_databases(&*destination, &mut found).await.map_err(|error| error.to_string())?;
-        let states = newest_states(&destination, &mut found).await;
-        let mut databases = BTreeMap::new();
-        for ((database, stored), state) in found.into_iter().zip(states) {
-            if let Err(problem) = &state {
-                eprintln!("seawall: {database} at {name}: cannot read the newest state: {problem}");
-            }
-            if let Some(fork) = stored.fork() {
-                eprintln!("seawall: {database} at {name}: {fork}");
-            }
-            databases.insert(database, (stored, state.ok()));
-        }
-        Ok(Self { name, destination, databases })
-    }
-}
-
-/// The uuid under which the cluster called `name` began its newest lineage.
-async fn cluster_of(listings: &[Listing], name: &str) -> Result<[u8; cluster_uuid::LENGTH], CommandError> {
-    let mut lineages = Vec::new();
-    for listing in listings {
-        let databases = listing.databases.iter();
-        lineages
-            .extend(databases.map(|(database, (stored, _))| (stored.newest.lineage, database, &listing.destination)));
-    }
-    lineages.sort_by_key(|(lineage, ..)| Reverse(*lineage));
-    let origins = stream::iter(lineages)
-        .map(|(lineage, database, destination)| origin_of(&**destination, database, lineage))
-        .buffered(READS_AT_ONCE);
-    let mut origins = pin!(origins);
-    let mut others = BTreeSet::new();
-    while let Some(origin) = origins.next().await {
-        let Some(origin) = origin else { continue };
-        if origin.cluster == name
-            && let Ok(uuid) = <[u8; cluster_uuid::LENGTH]>::try_from(&origin.cluster_uuid[..])
-        {
-            return Ok(uuid);
-        }
-        others.insert(origin.cluster);
+/// The uuid under which the cluster called `name` has uploaded last.
+fn cluster_of(listings: &[Listing], name: &str) -> Result<Uuid, CommandError> {
+    let all = listings.iter().flat_map(|listing| listing.databases.values());
+    let (own, others): (Vec<_>, Vec<_>) = all.partition(|newest| newest.starter.cluster_name == name);
+    // An earlier cluster may have had the same name.
+    if let Some(last) = own.iter().max_by_key(|newest| newest.commit.as_ref().ok().map(|commit| commit.time)) {
+        return Ok(last_recovery(listings, last.starter.cluster));
     }
     // Imported histories come from no cluster.
-    others.retain(|other| !other.is_empty() && other != name);
+    let others: BTreeSet<&str> =
+        others.iter().map(|it| &*it.starter.cluster_name).filter(|it| !it.is_empty()).collect();
     let cause = if others.is_empty() {
         "the destinations do not say which cluster uploaded the backups: start the nodes without this command, and \
          restart the agents"
             .to_owned()
     } else {
-        let others = others.into_iter().collect::<Vec<_>>().join(" and ");
+        let others = Vec::from_iter(others).join(" and ");
         format!("the backups are not from the cluster {name}, but from {others}: correct its name in the configuration")
     };
     Err(CommandError::failure(format!("not recovered: {cause}")))
@@ -121,18 +68,17 @@ async fn cluster_of(listings: &[Listing], name: &str) -> Result<[u8; cluster_uui
 fn newest(listings: &[Listing]) -> Vec<RecoveredView> {
     let names: BTreeSet<&DatabaseName> = listings.iter().flat_map(|listing| listing.databases.keys()).collect();
     let view = |name: &DatabaseName| {
-        let there = listings.iter().filter_map(|listing| Some((listing, listing.databases.get(name)?)));
-        let txids = there.clone().map(|(listing, (stored, _))| (listing.name.clone(), stored.newest.last.0));
-        let destinations = txids.collect();
-        // Of several, the one that is configured first.
-        let newest = there.reduce(|newest, next| if next.1.0.is_ahead_of(&newest.1.0) { next } else { newest });
-        let (listing, (stored, state)) = newest?;
+        let listing = newest_at(listings, name, None)?;
+        let NewestState { state, commit, .. } = listing.databases.get(name)?;
+        if let Err(problem) = commit {
+            eprintln!("seawall: {name} at {}: cannot read the newest state: {problem}", listing.name);
+        }
         Some(RecoveredView {
             name: name.to_string(),
-            txid: stored.newest.last.0,
-            time: state.map(|state| show_time(state.time)),
-            size_bytes: state.map(|state| state.size),
-            destinations,
+            txid: state.txid().0,
+            time: commit.as_ref().ok().map(|commit| show_time(commit.time)),
+            size_bytes: commit.as_ref().ok().map(|commit| commit.size),
+            destinations: txids(listings, name),
             newest_at: Some(listing.name.clone()),
         })
     };

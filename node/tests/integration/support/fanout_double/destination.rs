@@ -8,10 +8,14 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::future;
 use parking_lot::Mutex;
+use seawall_host::time::UnixMillis;
 use seawall_node::destination::{
     ByteStream, Creation, Destination, DestinationError, ListedObject, NamedDestination, Retention,
     VerificationOptions, Windows,
 };
+use seawall_node::fanout::CommittedLog;
+
+use super::TestLog;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Behaviour {
@@ -30,6 +34,9 @@ pub enum Behaviour {
 
 struct State {
     objects: BTreeMap<String, Bytes>,
+    /// Whose time it has. Without one, it does not say when objects were stored.
+    clock: Option<TestLog>,
+    modified: BTreeMap<String, UnixMillis>,
     behaviour: Behaviour,
     /// The name or prefix of each request.
     requests: Vec<String>,
@@ -46,8 +53,16 @@ impl TestDestination {
 
     /// The same with this URL.
     pub fn at(url: &'static str) -> Self {
-        let (objects, behaviour) = (BTreeMap::new(), Behaviour::Works);
-        Self(Arc::new(Mutex::new(State { objects, behaviour, requests: Vec::new(), streamed: 0 })), url)
+        let (objects, modified, requests) = Default::default();
+        let state = State { objects, clock: None, modified, behaviour: Behaviour::Works, requests, streamed: 0 };
+        Self(Arc::new(Mutex::new(state)), url)
+    }
+
+    /// One that says when its objects were stored, by the time of this cluster.
+    pub fn with_clock_of(log: &TestLog) -> Self {
+        let destination = Self::new();
+        destination.0.lock().clock = Some(log.clone());
+        destination
     }
 
     pub fn behave(&self, behaviour: Behaviour) {
@@ -143,6 +158,8 @@ impl Destination for TestDestination {
             return Ok(Creation::AlreadyExists);
         }
         state.objects.insert(name.to_owned(), parts.concat().into());
+        let now = state.clock.as_ref().and_then(TestLog::cluster_time);
+        state.modified.extend(now.map(|now| (name.to_owned(), now)));
         if behaviour == Behaviour::FailsAfterwards {
             return Err(Self::unavailable("create"));
         }
@@ -187,7 +204,7 @@ impl Destination for TestDestination {
         let listed = objects.map(|(name, content)| ListedObject {
             name: name.clone(),
             size: content.len() as u64,
-            modified: None,
+            modified: state.modified.get(name).copied(),
         });
         Ok(listed.collect())
     }

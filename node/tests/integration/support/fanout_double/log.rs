@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -9,37 +10,40 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use parking_lot::{Mutex, MutexGuard};
+use seawall_history::{Ancestry, GenerationId};
 use seawall_host::time::UnixMillis;
 use seawall_node::consensus::ProposeError;
 use seawall_node::fanout::{CommittedLog, ImageSource, LogChanges, Merged, PageHashes, Pin};
-use seawall_node::state::{Ages, Applied, DatabaseView, Leadership, RemovedDatabase, SegmentRecord};
+use seawall_node::state::{Applied, DatabaseView, Leadership, RemovedDatabase, SegmentRecord};
 use seawall_proto::checksum::Checksum;
+use seawall_proto::cluster_uuid;
 use seawall_proto::database_name::DatabaseName;
-use seawall_proto::hash_list::HashListName;
-use seawall_proto::position::{Epoch, Lineage, PageNumber, PageSize, Position, Txid};
+use seawall_proto::position::{Epoch, Incarnation, PageNumber, PageSize, Position, Txid};
 use seawall_proto::segment::{SegmentEncoder, SegmentHeader, SegmentKind};
 use seawall_proto::v1;
 use tokio::sync::Notify;
 
 const PAGE_SIZE: u32 = 512;
+const INCARNATION: Incarnation = Incarnation(1);
 
 #[derive(Default)]
 struct Database {
+    generation: v1::Generation,
+    /// Those of its file.
     pages: BTreeMap<u32, Vec<u8>>,
     /// The last transaction that wrote each page.
     changed: BTreeMap<u32, Txid>,
-    checksums: Vec<Checksum>,
+    checksums: BTreeMap<Txid, Checksum>,
     records: Vec<SegmentRecord>,
     destinations: BTreeMap<String, v1::DestinationProgress>,
     name_key: Option<[u8; 16]>,
     pins: BTreeMap<u64, Txid>,
 }
 
+#[derive(Default)]
 struct State {
-    lineage: Lineage,
-    ages: Ages,
-    /// The state that was stored in the database's file when the lineage started.
-    noted: Option<v1::State>,
+    /// Tells the cluster from others.
+    number: u8,
     databases: BTreeMap<DatabaseName, Database>,
     entries: BTreeMap<u64, Bytes>,
     next: u64,
@@ -49,36 +53,13 @@ struct State {
     proposals: u32,
     largest_read: usize,
     destination_limit: Option<u64>,
-    cluster_time: Option<UnixMillis>,
-    begun: Option<Instant>,
+    /// The cluster's time in milliseconds, and since when it has been running on from there.
+    clock: (i64, Option<Instant>),
     removed: Vec<RemovedDatabase>,
 }
 
-impl Default for State {
-    fn default() -> Self {
-        let (databases, entries) = Default::default();
-        Self {
-            lineage: Lineage(1),
-            ages: Ages::default(),
-            noted: None,
-            databases,
-            entries,
-            next: 0,
-            changes: 0,
-            leads: false,
-            lost_proposals: 0,
-            proposals: 0,
-            largest_read: 0,
-            destination_limit: None,
-            cluster_time: None,
-            begun: None,
-            removed: Vec::new(),
-        }
-    }
-}
-
 /// Databases whose commits are committed on all nodes at once.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct TestLog {
     state: Arc<Mutex<State>>,
     changed: Arc<Notify>,
@@ -87,29 +68,50 @@ pub struct TestLog {
 impl TestLog {
     /// A log whose leader is this node.
     pub fn leader() -> Self {
-        let log = Self::default();
-        log.state().leads = true;
+        Self::of_cluster(1)
+    }
+
+    fn of_cluster(number: u8) -> Self {
+        let state = State { number, leads: true, clock: (2_000, Some(Instant::now())), ..State::default() };
+        Self { state: Arc::new(Mutex::new(state)), changed: Arc::default() }
+    }
+
+    /// A new cluster, at which an agent has claimed the file of `database`, but has not shipped anything yet.
+    pub fn successor(&self, database: &DatabaseName) -> Self {
+        let log = Self::of_cluster(self.state().number + 1);
+        let pages = self.state().databases[database].pages.clone();
+        log.state().databases.insert(database.clone(), Database { pages, ..Database::default() });
+        log.claim_after(database, self);
         log
     }
 
-    /// The same with another lineage than 1. According to notes in their files, the databases were in the `noted` one.
-    pub fn leader_in(lineage: Lineage, noted: Option<Lineage>) -> Self {
-        let log = Self::leader();
-        let noted = noted.map(|noted| v1::State { lineage: noted.0, ..v1::State::default() });
-        log.change(|state| (state.lineage, state.noted) = (lineage, noted));
+    /// Begins a generation of `database` that continues its newest state in the `other` log.
+    pub fn claim_after(&self, database: &DatabaseName, other: &Self) {
+        let found = other.database(database).unwrap().state();
+        self.change(|state| {
+            let (begun, database) = (state.begin_generation(), state.databases.get_mut(database).unwrap());
+            let own = Ancestry::of(&database.generation, database.head().txid);
+            let all = own.joined(&found.ancestry);
+            let checksum = found.checksum.map(|checksum| checksum.0);
+            let skip = (all != own).then(|| v1::Skip { past: all.txid().0, checksum, ancestry: all.to_message() });
+            database.generation = v1::Generation { ancestry: own.to_message(), skip, ..begun };
+        });
+    }
+
+    /// The same cluster, after it has removed `database` and before it has deleted its objects.
+    pub fn after_removal(&self, database: &DatabaseName) -> Self {
+        let view = self.database(database).unwrap();
+        let log = Self::of_cluster(self.state().number);
+        let removed = RemovedDatabase {
+            name: database.clone(),
+            incarnation: Incarnation(0),
+            time_ms: 0,
+            at_destinations: true,
+            generation: view.generation,
+            txid: Txid(view.head.txid),
+        };
+        log.change(|state| (state.next, state.removed) = (self.state().next, vec![removed]));
         log
-    }
-
-    /// Adds a database of which nothing has been shipped yet.
-    pub fn claim(&self, database: &DatabaseName) {
-        self.change(|state| state.databases.entry(database.clone()).or_default().checksums = vec![Checksum::EMPTY]);
-    }
-
-    /// Has the objects of an earlier database with this name deleted.
-    pub fn remove(&self, database: &DatabaseName, lineage: Lineage) {
-        let name = database.clone();
-        let removed = RemovedDatabase { name, lineage, time_ms: 0, at_destinations: true, name_key: None };
-        self.change(|state| state.removed.push(removed));
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -150,7 +152,17 @@ impl TestLog {
 
     /// Commits a segment with this many transactions, each of which writes some of `pages` pages.
     pub fn commit(&self, database: &DatabaseName, transactions: u64, pages: u32) -> Txid {
+        self.write(database, transactions, 1..=pages)
+    }
+
+    /// The same for these pages. After a claim that has found a later state, it is one merged transaction.
+    pub fn write(&self, database: &DatabaseName, transactions: u64, pages: RangeInclusive<u32>) -> Txid {
         self.change(|state| state.commit(database, transactions, pages))
+    }
+
+    /// Ships the file as the claim has found it.
+    pub fn ship_unchanged(&self, database: &DatabaseName) -> Txid {
+        self.commit(database, 0, 0)
     }
 
     /// Drops the bytes, but not the records, of everything up to `txid`.
@@ -182,7 +194,7 @@ impl TestLog {
 
     /// The database's checksum after a transaction.
     pub fn checksum(&self, database: &DatabaseName, txid: Txid) -> Checksum {
-        self.state().databases[database].checksums[txid.0 as usize]
+        self.state().databases[database].checksums[&txid]
     }
 
     pub fn watermark(&self, database: &DatabaseName, destination: &str) -> Txid {
@@ -198,14 +210,14 @@ impl TestLog {
         self.change(|state| state.destination_limit = Some(bytes));
     }
 
-    /// Sets when the cluster agreed on `txid`, regardless of its commit time.
-    pub fn agreed(&self, txid: Txid, ms: i64) {
-        self.change(|state| state.ages.agreed(txid, ms));
+    /// Stops the cluster's time at this value. At first, it runs on from two seconds after 1970.
+    pub fn set_time(&self, ms: i64) {
+        self.change(|state| state.clock = (ms, None));
     }
 
-    /// Stops the cluster's time at this value. Otherwise, it starts two seconds after 1970, and advances with commits.
-    pub fn set_time(&self, ms: i64) {
-        self.change(|state| state.cluster_time = Some(UnixMillis(ms)));
+    /// Lets the cluster's time run on from this value.
+    pub fn jump_to(&self, ms: i64) {
+        self.change(|state| state.clock = (ms, Some(Instant::now())));
     }
 
     /// The txids from which the log is kept.
@@ -214,45 +226,82 @@ impl TestLog {
     }
 }
 
-impl State {
-    fn commit(&mut self, name: &DatabaseName, transactions: u64, pages: u32) -> Txid {
-        let database = self.databases.entry(name.clone()).or_default();
-        if database.checksums.is_empty() {
-            database.checksums.push(Checksum::EMPTY);
+impl Database {
+    fn head(&self) -> Position {
+        let last = self.checksums.last_key_value();
+        last.map(|(&txid, &checksum)| Position { txid, checksum }).unwrap_or_default()
+    }
+
+    fn page_count(&self) -> u32 {
+        self.pages.last_key_value().map_or(0, |(page, _)| *page)
+    }
+
+    fn hashes(&self) -> impl Iterator<Item = Checksum> {
+        self.pages.iter().map(|(number, content)| Checksum::of_page(PageNumber(*number), content))
+    }
+
+    /// Encodes the transaction `txid`, which has these `pages` of the file.
+    fn encode(&mut self, encoder: &mut SegmentEncoder, txid: Txid, pages: &[u32]) {
+        for &number in pages {
+            encoder.page(PageNumber(number), &self.pages[&number]).unwrap();
+            self.changed.insert(number, txid);
         }
-        let first = Txid(database.checksums.len() as u64);
-        let last = Txid(first.0 + transactions - 1);
-        let before = *database.checksums.last().unwrap();
+        let checksum = self.hashes().fold(Checksum::EMPTY, |sum, hash| sum ^ hash);
+        encoder.commit(self.page_count(), commit_time_ms(txid), checksum).unwrap();
+        self.checksums.insert(txid, checksum);
+    }
+}
+
+fn commit_time_ms(txid: Txid) -> i64 {
+    1000 + txid.0 as i64
+}
+
+/// A page as `txid` writes it. It is hard to compress, so that sizes mean something.
+fn page(txid: u64, number: u32) -> Vec<u8> {
+    let word = |at: u32| {
+        let seed = txid << 40 | u64::from(number) << 16 | u64::from(at);
+        Checksum::of_page(PageNumber(7), &seed.to_le_bytes()).0.to_le_bytes()
+    };
+    (0..PAGE_SIZE / 8).flat_map(word).collect()
+}
+
+impl State {
+    fn cluster_uuid(&self) -> Bytes {
+        cluster_uuid::begun_by(1, [self.number; 6]).to_vec().into()
+    }
+
+    fn begin_generation(&mut self) -> v1::Generation {
+        self.next += 1;
+        let (index, cluster) = (self.next, self.cluster_uuid());
+        let id = GenerationId::begun_by(index, &cluster, &Ancestry::default()).0;
+        let mandate = v1::generation::Mandate::Ordinary.into();
+        v1::Generation { id, cluster, index, mandate, ..v1::Generation::default() }
+    }
+
+    fn commit(&mut self, name: &DatabaseName, transactions: u64, pages: RangeInclusive<u32>) -> Txid {
+        if !self.databases.contains_key(name) {
+            let generation = self.begin_generation();
+            self.databases.insert(name.clone(), Database { generation, ..Database::default() });
+        }
+        let database = self.databases.get_mut(name).unwrap();
+        let (head, skip) = (database.head(), database.generation.skip.take());
+        let (first, before, is_skip) = (head.txid.next(), head.checksum, skip.is_some());
+        let last = Txid(skip.as_ref().map_or(head.txid.0, |skip| skip.past) + transactions);
         let page_size = PageSize::new(PAGE_SIZE).unwrap();
-        let header = SegmentHeader {
-            page_size,
-            lineage: self.lineage,
-            first,
-            last,
-            checksum_before: before,
-            kind: SegmentKind::Log,
-        };
-        let mut encoder = SegmentEncoder::new(header);
-        let mut checksum = before;
-        for txid in first.0..=last.0 {
-            for number in (1..=pages).filter(|number| u64::from(*number) % 3 == txid % 3 || txid == first.0) {
-                // Data that is hard to compress, so that sizes mean something.
-                let content: Vec<u8> = (0..PAGE_SIZE / 8)
-                    .flat_map(|at| {
-                        let seed = txid << 40 | u64::from(number) << 16 | u64::from(at);
-                        Checksum::of_page(PageNumber(7), &seed.to_le_bytes()).0.to_le_bytes()
-                    })
-                    .collect();
-                encoder.page(PageNumber(number), &content).unwrap();
-                checksum ^= Checksum::of_page(PageNumber(number), &content);
-                database.changed.insert(number, Txid(txid));
-                if let Some(old) = database.pages.insert(number, content) {
-                    checksum ^= Checksum::of_page(PageNumber(number), &old);
-                }
+        let kind = if is_skip { SegmentKind::Squashed } else { SegmentKind::Log };
+        let mut encoder = SegmentEncoder::new(SegmentHeader { page_size, first, last, checksum_before: before, kind });
+        if let Some(skip) = skip {
+            (database.generation.ancestry, database.generation.is_inherited) = (skip.ancestry, true);
+            database.pages.extend(pages.map(|number| (number, page(last.0, number))));
+            let all: Vec<u32> = database.pages.keys().copied().collect();
+            database.encode(&mut encoder, last, &all);
+        } else {
+            for txid in first.0..=last.0 {
+                let is_written = |number: &u32| u64::from(*number) % 3 == txid % 3 || txid == first.0;
+                let written: Vec<u32> = pages.clone().filter(is_written).collect();
+                database.pages.extend(written.iter().map(|&number| (number, page(txid, number))));
+                database.encode(&mut encoder, Txid(txid), &written);
             }
-            let page_count = *database.pages.last_key_value().unwrap().0;
-            encoder.commit(page_count, 1000 + txid as i64, checksum).unwrap();
-            database.checksums.push(checksum);
         }
         let (parts, summary) = encoder.finish().unwrap();
         let whole = Bytes::from(parts.concat());
@@ -263,16 +312,17 @@ impl State {
             entries.push(self.next);
         }
         database.records.push(SegmentRecord {
-            lineage: self.lineage,
+            incarnation: INCARNATION,
             epoch: Epoch(1),
             first,
             last,
             checksum_before: before,
-            checksum_after: checksum,
-            commit_time_ms: 1000 + last.0 as i64,
+            checksum_after: summary.checksum_after,
+            commit_time_ms: commit_time_ms(last),
             page_size,
             page_count: summary.page_count,
             bytes: whole.len() as u64,
+            is_skip,
             entries,
         });
         last
@@ -347,15 +397,14 @@ impl Drop for TestPin {
 
 impl CommittedLog for TestLog {
     fn cluster_uuid(&self) -> Bytes {
-        // Tests play another cluster as a log with another lineage.
-        u128::from(self.state.lock().lineage.0 << 16).to_be_bytes().to_vec().into()
+        self.state().cluster_uuid()
     }
 
     fn databases(&self) -> Vec<DatabaseName> {
         self.state().databases.keys().cloned().collect()
     }
 
-    fn name_key(&self, name: &DatabaseName, _lineage: Lineage) -> Option<[u8; 16]> {
+    fn name_key(&self, name: &DatabaseName) -> Option<[u8; 16]> {
         self.state().databases.get(name)?.name_key
     }
 
@@ -363,20 +412,25 @@ impl CommittedLog for TestLog {
         self.state().removed.clone()
     }
 
-    fn due_for_removal(&self, _now_ms: i64) -> Vec<(DatabaseName, Lineage)> {
+    fn being_deleted(&self, name: &DatabaseName) -> Option<RemovedDatabase> {
+        self.removed().into_iter().find(|removed| removed.name == *name)
+    }
+
+    fn due_for_removal(&self, _now_ms: i64) -> Vec<(DatabaseName, Incarnation)> {
         Vec::new()
     }
 
     fn database(&self, name: &DatabaseName) -> Option<DatabaseView> {
         let state = self.state();
         let database = state.databases.get(name)?;
+        let Position { txid, checksum } = database.head();
         let head = v1::Head {
-            lineage: state.lineage.0,
-            txid: database.checksums.len() as u64 - 1,
-            checksum: database.checksums.last()?.0,
+            incarnation: INCARNATION.0,
+            txid: txid.0,
+            checksum: checksum.0,
             page_size: PAGE_SIZE,
-            page_count: database.pages.last_key_value().map_or(0, |(page, _)| *page),
-            commit_time_ms: 0,
+            page_count: database.page_count(),
+            commit_time_ms: commit_time_ms(txid),
             wal: None,
         };
         let destinations = database.destinations.clone();
@@ -386,14 +440,11 @@ impl CommittedLog for TestLog {
             epoch: Epoch(1),
             agent_id: 1,
             agent_label: String::new(),
-            forced_in: Epoch(0),
             claimed_at: 0,
             file: None,
-            displaced_copy: 0,
             destinations,
             verifications: BTreeMap::new(),
-            origin: v1::Origin { parent: state.noted, ..v1::Origin::default() },
-            ages: state.ages.clone(),
+            generation: Arc::new(database.generation.clone()),
             removal: None,
             name_key: database.name_key,
         })
@@ -403,7 +454,7 @@ impl CommittedLog for TestLog {
         Box::new(TestChanges { log: self.clone(), seen: 0 })
     }
 
-    fn segments(&self, name: &DatabaseName, _: Lineage, after: Txid, limit: usize) -> Vec<SegmentRecord> {
+    fn segments(&self, name: &DatabaseName, _: Incarnation, after: Txid, limit: usize) -> Vec<SegmentRecord> {
         let state = self.state();
         let records = state.databases[name].records.iter();
         records.filter(|record| record.last > after).take(limit).cloned().collect()
@@ -423,16 +474,6 @@ impl CommittedLog for TestLog {
 
     fn segment_part<'a>(&'a self, record: &'a SegmentRecord, part: usize) -> BoxFuture<'a, io::Result<Option<Bytes>>> {
         async move { Ok(self.state().entries.get(&record.entries[part]).cloned()) }.boxed()
-    }
-
-    fn continue_after<'a>(&'a self, name: &'a DatabaseName, last: Txid) -> BoxFuture<'a, Result<(), ProposeError>> {
-        self.change(|state| {
-            let head = state.databases[name].checksums.len() as u64 - 1;
-            if last.0 >= head {
-                state.commit(name, last.0 + 1 - head, 0);
-            }
-        });
-        async { Ok(()) }.boxed()
     }
 
     fn propose(&self, command: v1::Command) -> BoxFuture<'static, Result<Applied, ProposeError>> {
@@ -467,7 +508,7 @@ impl CommittedLog for TestLog {
                     if news.detached {
                         if news.watermark == known.watermark {
                             let detached =
-                                v1::DestinationProgress { lineage: state.lineage.0, detached: true, ..known };
+                                v1::DestinationProgress { incarnation: INCARNATION.0, detached: true, ..known };
                             database.destinations.insert(news.destination, detached);
                         }
                         continue;
@@ -487,9 +528,7 @@ impl CommittedLog for TestLog {
                     let database = state.databases.get_mut(&decree.database.parse().unwrap()).unwrap();
                     let known = database.destinations.get_mut(&decree.destination).unwrap();
                     known.retention_due_ms = decree.retention_due_ms;
-                    if !decree.floors.is_empty() {
-                        known.floors = decree.floors;
-                    }
+                    known.floors = decree.floors.or(known.floors);
                 }
             });
             Ok(Applied::Done)
@@ -502,10 +541,8 @@ impl CommittedLog for TestLog {
     }
 
     fn cluster_time(&self) -> Option<UnixMillis> {
-        let mut state = self.state();
-        let running = *state.begun.get_or_insert_with(Instant::now);
-        let running = UnixMillis(2_000 + running.elapsed().as_millis() as i64);
-        Some(state.cluster_time.unwrap_or(running))
+        let (ms, since) = self.state().clock;
+        Some(UnixMillis(ms + since.map_or(0, |since| since.elapsed().as_millis() as i64)))
     }
 
     fn pin(&self, name: &DatabaseName, _: &'static str, from: Txid) -> Box<dyn Pin> {
@@ -523,25 +560,24 @@ impl CommittedLog for TestLog {
 }
 
 impl ImageSource for TestLog {
-    fn wait_ready(&self, _: &DatabaseName, _: Lineage, _: Txid) -> BoxFuture<'static, io::Result<()>> {
+    fn wait_ready(&self, _: &DatabaseName, _: Incarnation, _: Txid) -> BoxFuture<'static, io::Result<()>> {
         async { Ok(()) }.boxed()
     }
 
     fn merged(
         &self,
         database: &DatabaseName,
+        _: Incarnation,
         after: Position,
         at_least: Txid,
     ) -> BoxFuture<'static, io::Result<Merged>> {
         let state = self.state();
         let database = &state.databases[database];
-        let last = Txid(database.checksums.len() as u64 - 1);
+        let position @ Position { txid: last, checksum } = database.head();
         assert!(last >= at_least);
-        assert_eq!(after.checksum, database.checksums[after.txid.0 as usize]);
-        let checksum = *database.checksums.last().unwrap();
+        assert_eq!(after.checksum, database.checksums.get(&after.txid).copied().unwrap_or_default());
         let mut encoder = SegmentEncoder::new(SegmentHeader {
             page_size: PageSize::new(PAGE_SIZE).unwrap(),
-            lineage: after.lineage,
             first: after.txid.next(),
             last,
             checksum_before: after.checksum,
@@ -550,10 +586,9 @@ impl ImageSource for TestLog {
         for (number, content) in database.pages.iter().filter(|(number, _)| database.changed[number] > after.txid) {
             encoder.page(PageNumber(*number), content).unwrap();
         }
-        encoder.commit(*database.pages.last_key_value().unwrap().0, 1000 + last.0 as i64, checksum).unwrap();
+        encoder.commit(database.page_count(), commit_time_ms(last), checksum).unwrap();
         let (parts, summary) = encoder.finish().unwrap();
         let content = stream::iter(parts.into_iter().map(Ok)).boxed();
-        let position = Position { lineage: after.lineage, txid: last, checksum };
         let size_hint = (after.txid == Txid::NONE).then_some(summary.bytes);
         async move { Ok(Merged { position, size_hint, content }) }.boxed()
     }
@@ -561,18 +596,15 @@ impl ImageSource for TestLog {
     fn hashes(
         &self,
         database: &DatabaseName,
-        lineage: Lineage,
+        _: Incarnation,
         at_least: Txid,
     ) -> BoxFuture<'static, io::Result<PageHashes>> {
         let state = self.state();
         let database = &state.databases[database];
-        let (txid, checksum) = (Txid(database.checksums.len() as u64 - 1), *database.checksums.last().unwrap());
-        assert!(txid >= at_least);
-        let hashes = database.pages.iter().map(|(number, content)| Checksum::of_page(PageNumber(*number), content));
-        let list = Bytes::from(hashes.flat_map(|hash| hash.0.to_le_bytes()).collect::<Vec<u8>>());
-        let name =
-            HashListName { state: Position { lineage, txid, checksum }, page_size: PageSize::new(PAGE_SIZE).unwrap() };
+        let (state, page_size) = (database.head(), PageSize::new(PAGE_SIZE).unwrap());
+        assert!(state.txid >= at_least);
+        let list: Bytes = database.hashes().flat_map(|hash| hash.0.to_le_bytes()).collect();
         let bytes = list.len() as u64;
-        async move { Ok(PageHashes { name, bytes, content: stream::iter([Ok(list)]).boxed() }) }.boxed()
+        async move { Ok(PageHashes { state, page_size, bytes, content: stream::iter([Ok(list)]).boxed() }) }.boxed()
     }
 }

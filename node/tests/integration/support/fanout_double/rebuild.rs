@@ -7,7 +7,7 @@ use seawall_node::destination::Destination;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::hash_list::HashListName;
-use seawall_proto::object_name::{Level, ObjectName, lineage_of_origin, number_of_record};
+use seawall_proto::object_name::{Level, ObjectName, number_of_record};
 use seawall_proto::position::{PageNumber, Txid};
 use seawall_proto::segment::{SegmentDecoder, SegmentEvent};
 
@@ -19,7 +19,7 @@ pub async fn rebuild(destination: &dyn Destination, database: &DatabaseName) -> 
     for object in destination.list(&format!("{prefix}@")).await.unwrap() {
         let name = object.name.strip_prefix(&prefix).unwrap();
         let is_list = name.parse::<HashListName>().is_ok();
-        if is_list || lineage_of_origin(name).is_some() || number_of_record(name).is_some() {
+        if is_list || number_of_record(name).is_some() {
             continue;
         }
         let name: ObjectName = name.parse().unwrap();

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use futures::TryStreamExt;
-use seawall_proto::checksum::Checksum;
-use seawall_proto::position::{Lineage, Position, Txid};
+use seawall_proto::position::{Incarnation, Position, Txid};
 use seawall_proto::v1::{self, append_response as answer};
 use seawall_replica::store::image::ImageError;
 
@@ -36,7 +35,11 @@ impl AppendStream {
         loop {
             self.check()?;
             let view = self.shared.replica.database(&self.database);
-            let head = view.ok_or_else(|| unknown("the database is gone".to_owned()))?.head;
+            let view = view.ok_or_else(|| unknown("the database is gone".to_owned()))?;
+            // Commit times are only ordered within a generation.
+            let is_own = view.state().generation().0 == view.generation.id;
+            let head =
+                v1::Head { commit_time_ms: if is_own { view.head.commit_time_ms } else { i64::MIN }, ..view.head };
             if head.txid == Txid::NONE.0 {
                 return HeadVector::new(&head, Vec::new()).map_err(unknown);
             }
@@ -64,10 +67,9 @@ impl AppendStream {
 
     /// The page hashes at `head` from the image here.
     async fn own_vector(&self, head: &v1::Head) -> Result<Own, Refusal> {
-        let position =
-            Position { lineage: Lineage(head.lineage), txid: Txid(head.txid), checksum: Checksum(head.checksum) };
+        let position = Position::from(head);
         let images = &self.shared.images;
-        let read = images.reader_from(&self.database, position.lineage, position.txid, IMAGE_WAIT).await;
+        let read = images.reader_from(&self.database, Incarnation(head.incarnation), position.txid, IMAGE_WAIT).await;
         let reader = match read {
             Ok(reader) if reader.manifest().position == position => reader,
             Ok(reader) if reader.manifest().position.txid == position.txid => {

@@ -44,7 +44,6 @@ async fn a_refusal_is_shown_until_a_whole_transaction_gets_through() {
     let (node, mut client) = start_with_quotas(directory.path(), vec![quota]).await;
     assert!(matches!(claim(&mut client, 1, false).await, claim_response::Outcome::Granted(_)));
     let mut model = Model::new();
-    model.lineage = Lineage(head(&mut client).await.0.lineage);
     let too_large = segment(&mut model.clone(), 20, 1, 100);
     let mut stream = Stream::open(&mut client, 1, 1).await;
     stream.send(&too_large).await;
@@ -155,7 +154,6 @@ async fn a_report_is_as_old_as_the_roll_call_that_it_answers() {
     let (node, mut client) = start(directory.path()).await;
     assert!(matches!(claim(&mut client, 1, false).await, claim_response::Outcome::Granted(_)));
     let mut model = Model::new();
-    model.lineage = Lineage(head(&mut client).await.0.lineage);
     let mut stream = Stream::open(&mut client, 1, 1).await;
     stream.send(&segment(&mut model, 4, 1, 100)).await;
     stream.wait_committed(model.txid).await;

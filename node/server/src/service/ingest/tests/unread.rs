@@ -9,9 +9,8 @@ const TRANSACTIONS: u64 = 5_000;
 async fn transactions_of_an_agent_that_reads_no_answer_hold_up_nobody() {
     let directory = tempfile::tempdir().unwrap();
     let (node, mut client) = start(directory.path()).await;
-    let claim_response::Outcome::Granted(granted) = claim(&mut client, 1, false).await else { panic!("not granted") };
+    assert!(matches!(claim(&mut client, 1, false).await, claim_response::Outcome::Granted(_)));
     let mut model = Model::new();
-    model.lineage = Lineage(granted.head.unwrap().lineage);
 
     // Its window has room for one answer, so that none waits unread on its side.
     let Address::Tcp(address) = node.address() else { panic!("no TCP") };
@@ -20,7 +19,7 @@ async fn transactions_of_an_agent_that_reads_no_answer_hold_up_nobody() {
     let (requests, receiver) = mpsc::channel(16);
     let open = v1::AppendOpen {
         database: "app".to_owned(),
-        lineage: model.lineage.0,
+        incarnation: incarnation(&node).0,
         epoch: 1,
         agent_id: 1,
         database_bytes: 0,
@@ -34,7 +33,7 @@ async fn transactions_of_an_agent_that_reads_no_answer_hold_up_nobody() {
                 requests.send(v1::AppendRequest { message: Some(Message::Part(part)) }).await.unwrap();
             }
         }
-        while head(&mut client).await.0 != model.head() {
+        while head(&mut client).await.0 != head_of(&node, &model) {
             time::sleep(Duration::from_millis(20)).await;
         }
     };
