@@ -100,7 +100,7 @@ def rows(schema, section="", required="required"):
 def linked(text):
     """As a cell: in one line, without a full stop, and pages as links from docs/."""
     text = " ".join(text.split()).removesuffix(".").replace("|", "\\|")
-    return re.sub(r"\bdocs/([\w-]+)\.md(#[\w-]+)?", r"[\1](\1.md\2)", text)
+    return re.sub(r"\bdocs/([\w/-]+)\.md(#[\w-]+)?", r"[\1](\1.md\2)", text)
 
 
 def words(text):

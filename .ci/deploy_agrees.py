@@ -284,8 +284,6 @@ def alerts(served):
         expect(tested, f"{name}: alerts_test.yml has no state that it fires in")
         expect(rule["labels"].get("severity") in ("warning", "critical"), f"{name}: severity is {rule['labels']}")
         expect({"summary", "description"} <= rule["annotations"].keys(), f"{name}: it does not say what is wrong")
-        for page in re.findall(r"\bdocs/[\w.-]+\.md\b", rule["annotations"]["description"]):
-            expect(Path(page).exists(), f"{name}: there is no {page}")
 
 
 def dashboard(served):

@@ -38,7 +38,7 @@ RUN apt-get update \
     && install -d -o seawall -g seawall -m 0755 /run/seawall
 COPY --from=program --chmod=0755 /out/seawall /usr/local/bin/seawall
 USER 10001:10001
-# Peers, agents and operators; metrics and health. Encrypted with certificates only (docs/security.md).
+# Peers, agents and operators; metrics and health. Encrypted with certificates only (docs/nodes/certificates.md).
 EXPOSE 7400 7480
 # For a node. An agent has its own check: see compose-cluster.yml.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 \

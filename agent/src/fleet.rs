@@ -7,18 +7,17 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use seawall_host::task::{self, OwnedTask};
-use seawall_host::watch::{self, OnChange, Watch};
+use seawall_host::watch::Watch;
 use seawall_host::{process, time};
 use seawall_proto::database_name::DatabaseName;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::ClaimOptions;
-use crate::capture::with_wal;
 use crate::databases::Databases;
 use crate::finder::{FileEvent, Finder, Ring};
 use crate::observe::{observe, show_at_rest};
 use crate::search::{Search, covers};
-use crate::ship::{Cluster, Driver, DriverConfig, RestingFile, Shared};
+use crate::ship::{Cluster, Driver, DriverConfig, Keeper, RestingFile, Shared};
 use crate::{AgentSizes, DatabaseConfig, DatabaseHandle, DatabaseState, SyncError};
 
 /// How many databases are started at a time: opened, claimed and compared.
@@ -34,6 +33,8 @@ pub(crate) struct Common {
     pub(crate) cluster: Cluster,
     pub(crate) sizes: AgentSizes,
     pub(crate) claims: Arc<ClaimOptions>,
+    pub(crate) turn_on_wal: bool,
+    pub(crate) keeper: Arc<Keeper>,
     /// See [`DriverConfig::known_defects`].
     pub(crate) known_defects: Arc<Mutex<BTreeSet<String>>>,
     /// See [`DriverConfig::sync_turn`].
@@ -154,7 +155,7 @@ impl Fleet {
     fn add(&mut self, config: DatabaseConfig, root: Option<Arc<Path>>) {
         let DatabaseConfig { path, name, take_over } = config;
         let shared = Arc::new(Shared::default());
-        let Common { agent_id, cluster, sizes, claims, known_defects, sync_turn } = &self.common;
+        let Common { agent_id, cluster, sizes, claims, turn_on_wal, keeper, known_defects, sync_turn } = &self.common;
         let label = label_of(&path);
         self.databases.insert(DatabaseHandle {
             name: name.clone(),
@@ -172,6 +173,8 @@ impl Fleet {
             agent_id: *agent_id,
             label,
             sizes: sizes.clone(),
+            turn_on_wal: *turn_on_wal,
+            keeper: Arc::clone(keeper),
             known_defects: Arc::clone(known_defects),
             sync_turn: Arc::clone(sync_turn),
         };
@@ -252,9 +255,7 @@ impl Fleet {
         if !shared.suspend(Arc::clone(&suspended.capture), call()) {
             return self.start(driver);
         }
-        let (path, wal) = with_wal(&driver.config().path);
-        let (on_change, has_changed) = (call(), call());
-        let watch = watch::on_change(&[&path, &wal], &(Arc::new(move |_: &_| on_change()) as OnChange));
+        let (watch, has_changed) = (shared.watch(&driver.config().path, call()), call());
         show_at_rest(&name, &shared);
         self.members.insert(name, Member::Suspended { driver, _watch: watch });
         // Nothing reports changes from before the watch. Thousands of databases may come to rest at the same time, so

@@ -54,7 +54,7 @@ use fleet::{Common, Fleet, FleetHandle};
 use problem_log::log_problems;
 use roster::Roster;
 use search::covers;
-use ship::{Cluster, Shared, attend, refresh_clock};
+use ship::{Cluster, Keeper, Shared, attend, refresh_clock};
 
 /// How long one call for a receipt waits, and the pause before the next.
 const RECEIPT_TURN: Duration = Duration::from_secs(10);
@@ -93,6 +93,11 @@ pub struct AgentConfig {
     pub placement: Placement,
     /// What its claims insist on.
     pub claims: ClaimOptions,
+    /// Whether it turns WAL mode on, once for each file that the cluster accepts.
+    pub turn_on_wal: bool,
+    /// Whether it keeps databases open that are only opened for a moment at a time. Only for an agent that stops when its
+    /// application does: until then, such a database is more than its one file.
+    pub keep_open: bool,
 }
 
 /// What an agent's claims insist on, beyond what its files show.
@@ -161,6 +166,7 @@ pub struct Agent {
     id: u64,
     databases: Databases,
     fleet: FleetHandle,
+    keeper: Arc<Keeper>,
     tasks: Vec<OwnedTask>,
     server: Option<Server>,
 }
@@ -198,12 +204,15 @@ impl Agent {
         let cluster = Cluster::new(roster, config.credentials, clock);
         let keeping_time = task::spawn_owned(refresh_clock(cluster.another()));
         let attending = attend(cluster.another(), agent_id, databases.clone());
+        let keeper = Arc::new(Keeper::new(config.keep_open));
         let mut fleet = Fleet::new(
             Common {
                 agent_id,
                 cluster,
                 sizes: config.sizes,
                 claims: Arc::new(config.claims.clone()),
+                turn_on_wal: config.turn_on_wal,
+                keeper: Arc::clone(&keeper),
                 known_defects: Arc::default(),
                 sync_turn: Arc::new(Semaphore::new(1)),
             },
@@ -219,7 +228,7 @@ impl Agent {
             Some(path) => Some(service::serve(path, databases.clone(), handle.clone(), config.placement).await?),
             None => None,
         };
-        Ok(Self { id: agent_id, databases, fleet: handle, tasks, server })
+        Ok(Self { id: agent_id, databases, fleet: handle, keeper, tasks, server })
     }
 
     /// The databases that it ships.
@@ -258,6 +267,7 @@ impl Agent {
     }
 
     async fn end(self, limit: Duration) -> Vec<UnshippedFile> {
+        _ = time::timeout(limit, self.keeper.close_all()).await;
         // The application may have created one right before it ended.
         self.databases.search_again();
         _ = time::timeout(limit, self.fleet.search()).await;
@@ -322,10 +332,7 @@ async fn release(agent_id: u64, databases: Vec<(DatabaseHandle, Bytes)>) {
                 Ok(cluster) => known = Some(cluster),
                 Err(error) => {
                     // The cluster may be stopping, too.
-                    tracing::info!(
-                        %error,
-                        "cannot tell the cluster that this agent is stopping; the cluster will report it as gone"
-                    );
+                    tracing::debug!(%error, "cannot tell the cluster that this agent is stopping");
                     return;
                 }
             }

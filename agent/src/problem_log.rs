@@ -112,7 +112,7 @@ impl ProblemLog {
                 DatabaseState::Fenced => LogLine::Error(format!("another agent has taken over {names}: {problem}")),
                 DatabaseState::Refused => LogLine::Error(format!("cannot ship {names}: {problem}")),
                 DatabaseState::Missing if self.may_lack_files => {
-                    LogLine::Info(format!("{names} will be shipped from here once there is a file: {problem}"))
+                    LogLine::Info(format!("{names} will be backed up from here once there is a file: {problem}"))
                 }
                 _ => LogLine::Warn(format!("cannot ship {names}: {problem}")),
             }

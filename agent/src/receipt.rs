@@ -22,6 +22,8 @@ pub struct Receipt {
     pub epoch: Epoch,
     /// What each requested destination has, by name.
     pub destinations: BTreeMap<String, Txid>,
+    /// Of how many nodes that is a majority; 0 if the leader was not asked.
+    pub voters: u32,
 }
 
 impl DatabaseHandle {
@@ -72,6 +74,7 @@ impl DatabaseHandle {
             return Err(SyncError::NotReached(all.join("; ")));
         }
         receipt.destinations = there.destinations.into_iter().map(|(name, txid)| (name, Txid(txid))).collect();
+        receipt.voters = there.voters;
         Ok(receipt)
     }
 }

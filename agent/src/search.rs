@@ -98,6 +98,13 @@ impl Search {
         matches!(self.database(&path), Some(Ok(found)) if found.name == *name).then_some(path)
     }
 
+    /// The file that had this `name` if names had no extension, and the name that it has now.
+    pub fn with_extension(&self, name: &DatabaseName) -> Option<(PathBuf, DatabaseName)> {
+        let path = Self { name: self.name.replace(PATH, STEM), ..self.clone() }.path_of(name, None)?;
+        let found = self.database(&path)?.ok()?;
+        (found.name != *name).then_some((path, found.name))
+    }
+
     /// What the names of all files end with, from the last dot on; `None` if the pattern leaves that open.
     fn extension(&self) -> Option<&str> {
         let pattern = self.pattern.glob().glob();

@@ -12,7 +12,7 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
 use crate::fleet::FleetHandle;
-use crate::{Databases, Placement, SyncError};
+use crate::{DatabaseHandle, Databases, Placement, SyncError};
 
 /// How long a sync may take if the caller does not say.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,6 +37,28 @@ pub(crate) async fn serve(
     net::serve(Address::Unix(path), routes, ServeOptions::default()).await
 }
 
+impl Service {
+    /// The database with this `name`, or the only one if that is empty.
+    async fn database(&self, name: &str, deadline: time::Instant) -> Result<DatabaseHandle, Status> {
+        let named = || name.parse().ok().and_then(|name| self.databases.get(&name));
+        if let Some(database) = named() {
+            return Ok(database);
+        }
+        // A file may have been created a moment ago.
+        let _ = time::timeout_at(deadline, self.fleet.search()).await;
+        let all = self.databases.all();
+        let mut names: Vec<&str> = all.iter().take(NAMES_SHOWN).map(|database| database.name().as_str()).collect();
+        names.extend((all.len() > NAMES_SHOWN).then_some("…"));
+        let names = names.join(", ");
+        match (name, &all[..]) {
+            ("", [only]) => Ok(only.clone()),
+            (_, []) => Err(Status::not_found("no database is backed up here: check `databases` in the configuration")),
+            ("", _) => Err(Status::invalid_argument(format!("there are several databases, name one: {names}"))),
+            _ => named().ok_or_else(|| Status::not_found(format!("`{name}` is not backed up here, only: {names}"))),
+        }
+    }
+}
+
 #[tonic::async_trait]
 impl agent_server::Agent for Service {
     async fn sync(&self, request: Request<SyncRequest>) -> Result<Response<SyncResponse>, Status> {
@@ -46,19 +68,7 @@ impl agent_server::Agent for Service {
             milliseconds => Duration::from_millis(u64::from(milliseconds)),
         };
         let deadline = time::Instant::now() + timeout;
-        let known = || request.database.parse().ok().and_then(|name| self.databases.get(&name));
-        if known().is_none() {
-            // Its file may have been created a moment ago.
-            let _ = time::timeout_at(deadline, self.fleet.search()).await;
-        }
-        let database = known().ok_or_else(|| {
-            let all = self.databases.all();
-            let mut names: Vec<&str> = all.iter().take(NAMES_SHOWN).map(|database| database.name().as_str()).collect();
-            names.extend((all.len() > NAMES_SHOWN).then_some("…"));
-            let others =
-                if names.is_empty() { "nor any other".to_owned() } else { format!("only: {}", names.join(", ")) };
-            Status::not_found(format!("this agent does not ship `{}`, {others}", request.database))
-        })?;
+        let database = self.database(&request.database, deadline).await?;
         let receipt = match time::timeout_at(deadline, database.sync()).await {
             Ok(Ok(receipt)) => {
                 let left = deadline - time::Instant::now();
@@ -90,11 +100,12 @@ impl agent_server::Agent for Service {
             }
         };
         Ok(Response::new(SyncResponse {
-            database: request.database,
+            database: database.name().to_string(),
             epoch: receipt.epoch.0,
             txid: receipt.position.txid.0,
             checksum: receipt.position.checksum.0,
             quorum: receipt.position.txid.0,
+            voters: if self.placement == Placement::SingleMachine { 1 } else { receipt.voters },
             destinations: receipt.destinations.into_iter().map(|(name, txid)| (name, txid.0)).collect(),
         }))
     }

@@ -40,6 +40,8 @@ pub struct DatabaseStatus {
     pub epoch: Epoch,
     /// The last claim was refused because another agent is connected and has shipped the database.
     pub is_held: bool,
+    /// The file is not in WAL mode. The agent turns that on after its claim.
+    pub lacks_wal_mode: bool,
     /// The newest state that a majority of the nodes has on disk, as far as this agent knows.
     pub head: Position,
     /// The last transaction captured and handed to the network.

@@ -1,5 +1,5 @@
 # Alerts for Prometheus: the job that scrapes a cluster's nodes is called `seawall`, or begins with that if there are several
-# clusters. What to do is in docs/operations.md. `critical`: writes are not safe, or are about to be refused; `warning`: the
+# clusters. What to do is in docs/errors.md. `critical`: writes are not safe, or are about to be refused; `warning`: the
 # cluster carries on, a part of it does not. Many counters are not there before they first count, which is no increase to
 # Prometheus: `… unless … offset …` is for that.
 groups:
@@ -28,7 +28,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: "A majority goes on without it; start it again before another one stops. See docs/node-problems.md."
+          description: "A majority goes on without it; start it again before another one stops. See docs/how-to/lose-a-machine.md."
 
       # Of the nodes that are left, and of those that are known to be gone: a node that is cut off still believes in its leader.
       - alert: SeawallNoMajority
@@ -37,7 +37,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }}: no node hears a majority"
-          description: "Nothing is acknowledged; applications go on and their WAL files grow. Start the nodes again, and look at the network between them. See docs/no-majority.md."
+          description: "Nothing is acknowledged; applications go on and their WAL files grow. Start the nodes again, and look at the network between them. See docs/how-to/lose-a-majority.md."
 
       - alert: SeawallNodeNotReady
         expr: seawall_ready == 0
@@ -91,7 +91,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: its certificate ends in {{ $value | humanizeDuration }}"
-          description: "Nobody talks to it after that, and those of the other nodes may end on the same day. See docs/security.md, Renewing."
+          description: "Nobody talks to it after that, and those of the other nodes may end on the same day. See docs/nodes/certificates.md, Renewing."
 
   - name: seawall-agents
     rules:
@@ -102,7 +102,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.database }} has had no agent for {{ $value | humanizeDuration }}"
-          description: "What its application commits is on no node. `seawall status` says on which host it was. See docs/agent-problems.md."
+          description: "What its application commits is on no node. `seawall status` says on which host it was. See docs/errors.md."
 
       - alert: SeawallAgentBehind
         expr: max by (job, database) (seawall_agent_behind_seconds) > 60
@@ -205,14 +205,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.database }}: {{ $value }} objects at {{ $labels.destination }} are damaged beyond repair"
-          description: "Neither the nodes nor another destination has them. See docs/destination-problems.md."
+          description: "Neither the nodes nor another destination has them. See docs/errors.md."
 
       - alert: SeawallVerificationFails
         expr: increase(seawall_destination_verification_failures_total[1d]) > 0 or (seawall_destination_verification_failures_total unless seawall_destination_verification_failures_total offset 1d) > 0
         labels: { severity: warning }
         annotations:
           summary: "A verification of {{ $labels.database }} at {{ $labels.destination }} found a problem that remains"
-          description: "`seawall status` shows which. See docs/destination-problems.md."
+          description: "`seawall status` shows which. See docs/errors.md."
 
       - alert: SeawallDestinationHealed
         expr: increase(seawall_destination_healed_objects_total[1d]) > 0 or (seawall_destination_healed_objects_total unless seawall_destination_healed_objects_total offset 1d) > 0

@@ -328,7 +328,8 @@ pub fn is_no_file(path: &Path) -> io::Result<bool> {
     }
 }
 
-/// Gives the file `new` the owner, group and permissions of `old`, if that exists, so that it can replace it.
+/// Gives the file `new` the owner, group and permissions of `old`, so that it can replace it. If there is no `old`, this
+/// is [`give_to_folder_owner`].
 ///
 /// # Errors
 /// The operating system's: only root may change owners, and links are refused. If only changing the owner fails, the
@@ -336,7 +337,7 @@ pub fn is_no_file(path: &Path) -> io::Result<bool> {
 pub fn take_after(old: &Path, new: &Path) -> io::Result<()> {
     let old = match fs::metadata(old) {
         Ok(old) => old,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return give_to_folder_owner(new),
         Err(error) => return Err(error),
     };
     // Open the file itself: somebody could put another one at its path meanwhile.
@@ -347,6 +348,23 @@ pub fn take_after(old: &Path, new: &Path) -> io::Result<()> {
         return Ok(());
     }
     fchown(&new, Some(old.uid()), Some(old.gid()))
+}
+
+/// If this process runs as root, gives the file or directory that it has just created at `path` to the owner and the
+/// group of the folder that it is in. The application may run as that user.
+///
+/// # Errors
+/// The operating system's; links are refused.
+pub fn give_to_folder_owner(path: &Path) -> io::Result<()> {
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let Some(owner) = fs::metadata(folder).ok().filter(|owner| owner.uid() != 0) else { return Ok(()) };
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    // Never through a link: the owner may have created it, so that root gives away a file elsewhere.
+    let file = fs::OpenOptions::new().read(true).custom_flags(NO_LINK).open(path)?;
+    let known = file.metadata()?;
+    if known.is_dir() || known.nlink() == 1 { fchown(&file, Some(owner.uid()), Some(owner.gid())) } else { Ok(()) }
 }
 
 /// If this process runs as root, gives everything in `directory` that belongs to root to the directory's owner and

@@ -21,6 +21,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use http::HeaderValue;
 use http::header::AUTHORIZATION;
 use tonic::body::Body;
 use tonic::service::Routes;
@@ -34,6 +35,9 @@ pub(crate) use connection::source_of;
 pub use connection::{Client, Connection, PeerCertificate};
 pub use credentials::{Accepted, Acceptor, ByteStream, Credentials};
 pub use limits::Limits;
+
+/// The header with the address that a [relay](ChannelOptions::relay) is to pass a call on to.
+pub const RELAY_TO: &str = "seawall-relay-to";
 
 /// The error of a call that did not reach its server.
 pub type CallError = Box<dyn std::error::Error + Send + Sync>;
@@ -110,11 +114,19 @@ pub struct ChannelOptions {
     /// Authenticates this client and secures the connection; `None` for plain text. Unix sockets do not need it: file
     /// permissions protect them.
     pub credentials: Option<Arc<dyn Credentials>>,
+    /// The socket of a node on this machine. Calls to other nodes go there, and it passes them on with its own
+    /// credentials.
+    pub relay: Option<PathBuf>,
 }
 
 impl Default for ChannelOptions {
     fn default() -> Self {
-        Self { connect_timeout: Duration::from_secs(3), keep_alive: Duration::from_secs(5), credentials: None }
+        Self {
+            connect_timeout: Duration::from_secs(3),
+            keep_alive: Duration::from_secs(5),
+            credentials: None,
+            relay: None,
+        }
     }
 }
 
@@ -131,18 +143,24 @@ impl ChannelOptions {
 pub struct Channel {
     service: BoxCloneSyncService<http::Request<Body>, http::Response<Body>, CallError>,
     credentials: Option<Arc<dyn Credentials>>,
+    relay_to: Option<HeaderValue>,
 }
 
 impl Channel {
     /// A channel to `address`.
     pub fn new(address: &Address, options: ChannelOptions) -> Self {
+        if let (Address::Tcp(target), Some(socket)) = (address, &options.relay) {
+            // An address has no control characters. A relay refuses an empty one.
+            let target = HeaderValue::from_bytes(target.as_bytes()).unwrap_or(HeaderValue::from_static(""));
+            return Self { relay_to: Some(target), ..Self::new(&Address::Unix(socket.clone()), options) };
+        }
         let credentials = options.credentials.clone().filter(|_| matches!(address, Address::Tcp(_)));
         Self { credentials, ..world::current().network().channel(address, options) }
     }
 
     /// A channel over another service, for implementations of [`crate::World`].
     pub fn from_service(service: BoxCloneSyncService<http::Request<Body>, http::Response<Body>, CallError>) -> Self {
-        Self { service, credentials: None }
+        Self { service, credentials: None, relay_to: None }
     }
 }
 
@@ -164,6 +182,9 @@ impl Service<http::Request<Body>> for Channel {
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         if let Some(authorization) = self.credentials.as_ref().and_then(|credentials| credentials.authorization()) {
             request.headers_mut().insert(AUTHORIZATION, authorization);
+        }
+        if let Some(target) = &self.relay_to {
+            request.headers_mut().insert(RELAY_TO, target.clone());
         }
         protocol::announce(request.headers_mut());
         let response = self.service.call(request);

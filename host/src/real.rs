@@ -8,6 +8,7 @@ mod call_error;
 mod disk;
 #[cfg(any(feature = "mutants", debug_assertions))]
 mod mutants;
+mod neighbours;
 mod network;
 mod own_host;
 mod ports;
@@ -15,7 +16,8 @@ mod server;
 mod socket_path;
 mod watch;
 
-pub use application::{Application, become_program};
+pub use application::{Application, Inheritance, become_program};
+pub use neighbours::{check_socket, command_lines_here};
 pub use own_host::is_own_host;
 pub use ports::free_port;
 

@@ -59,6 +59,16 @@ async fn with_databases(status: GetStatusResponse, options: &ChannelOptions) -> 
     }
 }
 
+/// What the role of a machine means to somebody who need not know Raft.
+pub(crate) fn plain_role(role: &str) -> &'static str {
+    match role {
+        "unreachable" => "down",
+        "learner" => "joining",
+        "witness" => "up (witness)",
+        _ => "up",
+    }
+}
+
 /// Why none of these nodes has given its status, and what to do.
 fn no_status(failures: &[(&Address, Status)]) -> String {
     let causes: Vec<String> =

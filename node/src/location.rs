@@ -61,6 +61,17 @@ impl BackupLocation {
         }
     }
 
+    /// Whether it is the Seawall of this machine, at its socket.
+    pub(crate) fn is_local_socket(&self) -> bool {
+        matches!(self, Self::Cluster { nodes, .. } if matches!(nodes[..], [Address::Unix(_)]))
+    }
+
+    /// Whether it is a cluster that knows its newest state.
+    pub(crate) async fn has_leader(&self) -> bool {
+        let Self::Cluster { nodes, options, .. } = self else { return false };
+        status_of(nodes, options).await.is_ok_and(|status| status.leader != 0)
+    }
+
     /// One of its databases.
     pub(crate) fn source(&self, database: &DatabaseName) -> Box<dyn RestoreSource> {
         match self {

@@ -6,6 +6,7 @@ pub mod cluster_uuid;
 mod database_key;
 pub mod database_name;
 pub mod hash_list;
+pub mod node_name;
 pub mod object_name;
 pub mod position;
 pub mod segment;

@@ -1,6 +1,7 @@
 //! The database file, read next to SQLite.
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,8 +13,14 @@ use super::error::OpenError;
 
 /// Where connections lock the database file, whatever its page size: SQLite's "Database File Format", section 1.4, and
 /// `os.h` (`PENDING_BYTE`, `SHARED_FIRST`).
-const LOCKS: std::ops::Range<u64> = 0x4000_0000..0x4000_0200;
-const HEADER_BYTES: usize = 100;
+pub(super) const LOCKS: Range<u64> = 0x4000_0000..0x4000_0200;
+/// Those of them that each connection in WAL mode locks while it is open.
+pub(super) const SHARED_LOCKS: Range<u64> = LOCKS.start + 2..LOCKS.end;
+pub(super) const HEADER_BYTES: usize = 100;
+/// Where the header has the "write version" and the "read version".
+pub(super) const VERSIONS: Range<usize> = 18..20;
+/// Their value in WAL mode.
+pub(super) const WAL_VERSION: u8 = 2;
 
 /// The memory that following a database takes for each page, and for each frame of its WAL, in bytes.
 const PAGE_MEMORY: u64 = 32;
@@ -29,6 +36,11 @@ pub(super) fn check_memory(path: &Path, pages: u32, disk_bytes: u64) -> Result<(
     Ok(())
 }
 
+/// Whether SQLite reads a database with this header through a WAL.
+pub(super) const fn is_wal(header: &[u8; HEADER_BYTES]) -> bool {
+    header[VERSIONS.end - 1] == WAL_VERSION
+}
+
 /// The database file. It may change at any time, as checkpoints copy pages into it.
 #[derive(Clone, Debug)]
 pub(super) struct DatabaseFile {
@@ -37,9 +49,15 @@ pub(super) struct DatabaseFile {
 }
 
 impl DatabaseFile {
-    /// Opens the database at `path`.
+    /// Opens the database at `path`, which has to be in WAL mode.
     pub(super) fn open(path: &Path) -> Result<Self, OpenError> {
-        let file = SharedFile::open(path).map_err(|cause| match cause.kind() {
+        let database = Self::of(SharedFile::open(path), path)?;
+        database.check_wal_mode(path).map(|()| database)
+    }
+
+    /// The database in the file that was `opened` at `path`, in any journal mode.
+    pub(super) fn of(opened: io::Result<SharedFile>, path: &Path) -> Result<Self, OpenError> {
+        let file = opened.map_err(|cause| match cause.kind() {
             io::ErrorKind::NotFound => OpenError::Missing { path: path.to_owned() },
             _ => OpenError::io(path, cause),
         })?;
@@ -55,10 +73,6 @@ impl DatabaseFile {
         if !header.starts_with(b"SQLite format 3\0") {
             return Err(damaged("it is another kind of file, or encrypted"));
         }
-        // "Read version": 2 is WAL.
-        if header[19] != 2 {
-            return Err(OpenError::NotWal { path: path.to_owned() });
-        }
         let page_size = match u32::from(u16::from_be_bytes([header[16], header[17]])) {
             1 => 65536,
             bytes => bytes,
@@ -67,11 +81,26 @@ impl DatabaseFile {
         Ok(Self { file: Arc::new(file), page_size })
     }
 
+    /// Refuses a database that is not in WAL mode.
+    pub(super) fn check_wal_mode(&self, path: &Path) -> Result<(), OpenError> {
+        let header = self.header().map_err(|cause| OpenError::io(path, cause))?;
+        if is_wal(&header) { Ok(()) } else { Err(OpenError::NotWal { path: path.to_owned() }) }
+    }
+
+    /// Its header now.
+    pub(super) fn header(&self) -> io::Result<[u8; HEADER_BYTES]> {
+        let mut header = [0; HEADER_BYTES];
+        self.file.read_at(&mut header, 0).map(|_| header)
+    }
+
+    pub(super) fn file(&self) -> &SharedFile {
+        &self.file
+    }
+
     /// Refuses a file that is shorter than its header says, such as one that is still being copied. Not for a database
     /// with a WAL, which may have the rest.
     pub(super) fn check_length(&self, path: &Path) -> Result<(), OpenError> {
-        let mut header = [0; HEADER_BYTES];
-        self.file.read_at(&mut header, 0).map_err(|cause| OpenError::io(path, cause))?;
+        let header = self.header().map_err(|cause| OpenError::io(path, cause))?;
         let word = |at: usize| u32::from_be_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
         // The size counts only if the version that wrote it knew of it (section 1.3.7).
         let expected = if word(24) == word(92) { word(28) } else { 0 };

@@ -37,6 +37,14 @@ pub enum OpenError {
         /// The database.
         path: PathBuf,
     },
+    /// There is no WAL to capture from, and the agent does not change that.
+    #[error("{} is not in WAL mode, and Seawall does not turn it on: {reason}", path.display())]
+    LeftWithoutWal {
+        /// The database.
+        path: PathBuf,
+        /// Why.
+        reason: NoSwitch,
+    },
     /// The file is shorter than its header says.
     #[error("{} is incomplete: {found} of {expected} pages. Is it still being copied?", path.display())]
     Incomplete {
@@ -90,6 +98,32 @@ pub enum OpenError {
         /// Why.
         cause: std::io::Error,
     },
+}
+
+/// Why the agent does not turn WAL mode on, and what to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoSwitch {
+    /// The file has been in WAL mode since the agent started.
+    #[error(
+        "something has turned it off again. Remove `journal_mode` from the application's settings, or set it to WAL. \
+         Then restart Seawall, or run `PRAGMA journal_mode=WAL` on the file"
+    )]
+    TurnedOff,
+    /// Connections in WAL mode share memory, which those on different machines cannot.
+    #[error(
+        "its file system is {0}, and WAL mode damages a database that several machines use. Move it to a local disk. \
+         If only this machine uses it, run `PRAGMA journal_mode=WAL` on it"
+    )]
+    Network(&'static str),
+    /// Each name would have a WAL of its own.
+    #[error(
+        "it has several hard links, and WAL mode damages a database that is used by several names. If only this name \
+         is used, run `PRAGMA journal_mode=WAL` on it"
+    )]
+    HardLinks,
+    /// The agent may only read it.
+    #[error("it may not write to the file. Run `PRAGMA journal_mode=WAL` on it, as the application's user")]
+    ReadOnly,
 }
 
 impl OpenError {

@@ -126,6 +126,8 @@ impl Capture {
         // The old guard is released first: there are few places for readers.
         (self.open_wal, self.target) = (None, None);
         let stamp = FileStamp::new(self.database_stat()?);
+        // An application that has started since the file was opened may have turned it off.
+        self.database.check_wal_mode(&self.paths.database)?;
         let page_size = self.page_size();
         let mut open_wal = OpenWal::find(&self.paths, page_size)?;
         let mut page_count = None;
@@ -229,13 +231,14 @@ impl Capture {
         if let Some(snapshot) = self.uncaptured(&committed, guard)? {
             // Read after the look: an upper bound of when any of it was committed.
             self.target = Some((snapshot, self.clock.now()));
-            self.stamp = None;
+            (self.stamp, self.unexplained) = (None, None);
             if let Some(open_wal) = &mut self.open_wal {
                 open_wal.guard_wal(&self.paths)?;
             }
             return Ok(if is_over { Look::FoundInClosed } else { Look::Found });
         }
         if is_over {
+            self.unexplained = None;
             self.close_wal(committed)?;
             // The next life may have started.
             return Err(CaptureError::Busy);
@@ -266,7 +269,9 @@ impl Capture {
         let is_guarded = guard == Guard::Database || (was_empty && guard != Guard::None);
         let is_next = (is_guarded && open_wal.frames.are_followed_by(&snapshot)) || self.is_unchanged()?;
         if !is_next {
-            return Err(Discontinuity::LostGuard.into());
+            // Without a guard, nobody has ignored one: connections came and went between two looks.
+            let was_followed = captured.is_some() && guard != Guard::None;
+            return Err(if was_followed { Discontinuity::LostGuard } else { Discontinuity::Rewritten }.into());
         }
         if captured.is_some() {
             sometimes("WAL restarted by the application");

@@ -13,13 +13,17 @@
 //! Any inconsistency (a WAL that restarted unnoticed, a file that was replaced) is a [`Discontinuity`], and all
 //! surprises are handled in one way: compare the database with the last state shipped, and ship what differs.
 //!
-//! Everything here blocks, but each call is short and none waits for a lock: a busy lock is an outcome.
+//! Two helpers make sure that there is a WAL to read, and only they change files: `RollbackFile` turns WAL mode on,
+//! and `KeptOpen` keeps SQLite from deleting the WAL.
+//!
+//! Everything else here blocks, but each call is short and none waits for a lock: a busy lock is an outcome.
 
 mod database;
 mod error;
 mod file_stamp;
 mod following;
 mod frames;
+mod kept_open;
 mod open_wal;
 mod pages;
 mod paths;
@@ -27,17 +31,20 @@ mod plan;
 mod replaced_file;
 mod resume;
 mod resync;
+mod rollback_file;
 mod sink;
 mod suspended;
 mod writer;
 
-pub use error::{CaptureError, Discontinuity, OpenError};
+pub use error::{CaptureError, Discontinuity, NoSwitch, OpenError};
 pub use following::{Capture, Look, Progress};
+pub(crate) use kept_open::KeptOpen;
 pub use open_wal::Obstacle;
 pub(crate) use paths::with_wal;
 pub(crate) use replaced_file::ReplacedFile;
 pub use resume::Resumption;
 pub use resync::{Base, Resync};
+pub(crate) use rollback_file::{RollbackFile, Switch};
 pub use sink::Sink;
 pub use suspended::SuspendedCapture;
 pub use writer::known_defects;

@@ -6,12 +6,14 @@ use seawall_host::local;
 
 use super::error::OpenError;
 
-/// The paths of a database's three files.
+/// The paths of a database's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Paths {
     pub(super) database: PathBuf,
     pub(super) wal: PathBuf,
     pub(super) index: PathBuf,
+    /// Only used outside WAL mode.
+    pub(super) journal: PathBuf,
 }
 
 impl Paths {
@@ -22,7 +24,7 @@ impl Paths {
             name.push(suffix);
             PathBuf::from(name)
         };
-        Self { database: path.to_owned(), wal: with("-wal"), index: with("-shm") }
+        Self { database: path.to_owned(), wal: with("-wal"), index: with("-shm"), journal: with("-journal") }
     }
 }
 

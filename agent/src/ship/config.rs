@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use seawall_proto::database_name::DatabaseName;
 use tokio::sync::Semaphore;
 
+use super::keeper::Keeper;
 use crate::AgentSizes;
 use crate::ClaimOptions;
 
@@ -22,6 +23,9 @@ pub(crate) struct DriverConfig {
     pub(crate) agent_id: u64,
     pub(crate) label: String,
     pub(crate) sizes: AgentSizes,
+    /// See [`AgentConfig::turn_on_wal`](crate::AgentConfig::turn_on_wal).
+    pub(crate) turn_on_wal: bool,
+    pub(crate) keeper: Arc<Keeper>,
     /// Defects of an application's SQLite that are already logged: most databases of a host have the same.
     pub(crate) known_defects: Arc<Mutex<BTreeSet<String>>>,
     /// Has one permit for the whole agent, which syncs only one WAL at a time.

@@ -1,21 +1,25 @@
 //! The task of one database: open, claim, ship, and start again when that ends.
 
 mod claiming;
+mod opening;
+mod wal_mode;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use seawall_history::{Ancestry, GenerationId};
+use seawall_history::{Ancestry, GenerationId, Inode};
 use seawall_host::backoff::Backoff;
 use seawall_host::probe::sometimes;
 use seawall_host::time::Instant;
 use seawall_host::watch::ChangeSignal;
-use seawall_host::{random, task, time, watch};
+use seawall_host::{random, task, time};
 use seawall_proto::checksum::Checksum;
 use seawall_proto::position::{Epoch, Incarnation, PageSize, Position, Txid};
 use seawall_proto::state::PageVector;
 use seawall_proto::v1::Head;
+use tokio::sync::Notify;
 
+use self::opening::Opened;
 use super::cluster::Cluster;
 use super::config::DriverConfig;
 use super::end::{End, Suspended, end_of};
@@ -23,10 +27,10 @@ use super::local_copy::LocalCopy;
 use super::resting_file::RestingFile;
 use super::session::{Claim, QUARANTINED, SCRUB_EVERY, Session};
 use super::shared::Shared;
-use super::source::{NO_HEAD, Skip, Source, StartFailed};
+use super::source::{Skip, Source, StartFailed};
 use super::waiting::Waiting;
 use crate::SyncError;
-use crate::capture::{Capture, CaptureError, OpenError, with_wal};
+use crate::capture::Capture;
 use crate::status::DatabaseState;
 
 /// The pause before a database that can't be used is tried again.
@@ -39,8 +43,6 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 const MAX_REFUSED_PAUSE: Duration = Duration::from_mins(10);
 /// The pause if a lock is briefly unavailable.
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
-/// The pause if an application may be opening the database at the moment.
-const OPENING_PAUSE: Duration = Duration::from_millis(20);
 /// A database that stays locked for this long is locked on purpose.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -59,6 +61,8 @@ pub(crate) struct Driver {
     refusals: Backoff,
     /// The file that the cluster last refused.
     refused: Option<LocalCopy>,
+    /// The last file that was in WAL mode. If it no longer is, somebody wants it that way.
+    seen_in_wal_mode: Option<Inode>,
     /// Set while nobody has the database open.
     suspended: Option<Box<Suspended>>,
 }
@@ -78,6 +82,7 @@ impl Driver {
             waiting: Waiting::default(),
             refusals: Backoff::new(REFUSED_PAUSE, MAX_REFUSED_PAUSE),
             refused: None,
+            seen_in_wal_mode: None,
             suspended: None,
         }
     }
@@ -209,26 +214,29 @@ impl Driver {
     }
 
     fn watch(&self) -> ChangeSignal {
-        let (path, wal) = with_wal(&self.config.path);
-        watch::watch(&[&path, &wal])
+        let notify = Arc::new(Notify::new());
+        let ringing = Arc::clone(&notify);
+        ChangeSignal::new(notify, Some(self.shared.watch(&self.config.path, move || ringing.notify_one())))
     }
 
     async fn begin(&mut self, reason: Option<&'static str>) -> Result<(Source, Claim), End> {
         // There is no point in claiming a database that can't be read.
-        let (mut capture, mut file) = self.open().await?;
+        let (mut opened, mut file) = self.open().await?;
         let mut checksum = None;
         let granted = loop {
             if let Some(granted) = self.claim(&file, checksum).await? {
                 break granted;
             }
             // Nothing else speaks for the file: the content decides.
-            checksum = Some(self.checksum(capture).await?);
-            (capture, file) = self.open().await?;
+            checksum = Some(self.checksum(opened).await?);
+            (opened, file) = self.open().await?;
         };
         let mut head = granted.head.clone().unwrap_or_default();
         let (database, epoch) = (&self.config.name, granted.epoch);
         let generation = granted.generation.clone().unwrap_or_default();
-        tracing::info!(%database, epoch, generation = %GenerationId(generation.id), txid = head.txid, "claimed");
+        let (id, txid) = (GenerationId(generation.id), head.txid);
+        tracing::info!(target: "audit", %database, epoch, generation = %id, txid, "claimed");
+        tracing::info!(%database, path = %self.config.path.display(), txid = head.txid, "backing up");
         let skip =
             generation.skip.as_ref().map(|skip| Skip { past: Txid(skip.past), checksum: skip.checksum.map(Checksum) });
         if reason.is_some() || skip.is_some() {
@@ -241,8 +249,14 @@ impl Driver {
             head.commit_time_ms = granted.cluster_time_ms;
         }
         let (path, shared, key) = (self.config.path.clone(), Arc::clone(&self.shared), granted.key);
-        let noted = task::blocking(move || shared.note.claimed(&path, &file, &generation, key)).await;
+        let claimed = file.clone();
+        let noted = task::blocking(move || shared.note.claimed(&path, &claimed, &generation, key)).await;
         noted.map_err(|error| End::Unusable(error.to_string()))?;
+        let capture = match opened {
+            Opened::Wal(capture) => *capture,
+            // Only now is it certain that the file is not refused.
+            Opened::Rollback(database) => self.turn_on_wal(database, &file).await?,
+        };
         let page_size = PageSize::new(head.page_size).ok().filter(|size| *size == capture.page_size());
         // Wrong copies are no base for a comparison: everything is shipped.
         let comparable = head.txid > 0 && reason != Some(QUARANTINED);
@@ -273,7 +287,13 @@ impl Driver {
         }
         if let Some(because) = compare_because {
             let because = reason.unwrap_or(because);
-            tracing::info!(database = %self.config.name, reason = because, "comparing with the cluster's copy");
+            let database = &self.config.name;
+            match because {
+                "first-time" => tracing::info!(%database, "making the first copy"),
+                // That is so after each restore, and if the application has closed the database.
+                "no-wal-position" => tracing::info!(%database, "comparing the file with its backup"),
+                reason => tracing::info!(%database, reason, "comparing the file with its backup"),
+            }
             self.shared.update(|status| *status.resyncs.entry(because.to_owned()).or_default() += 1);
             metrics::counter!("seawall_agent_resyncs_total", "database" => self.config.name.to_string(), "reason" => because)
                 .increment(1);
@@ -311,35 +331,5 @@ impl Driver {
                 Err(StartFailed { error, .. }) => return Err(end_of(error)),
             }
         }
-    }
-
-    /// The checksum of the database's content. This reads all of it.
-    async fn checksum(&self, capture: Capture) -> Result<Checksum, End> {
-        let (source, _) = self.start(capture, &NO_HEAD, None).await?;
-        let reading = task::blocking(move || source.checksum_of_all());
-        reading.await.map_err(|error| End::Unusable(error.to_string()))?.map_err(end_of)
-    }
-
-    /// Opens the database, unless an application uses it in a way that cannot be followed, and finds out which file it
-    /// is.
-    async fn open(&self) -> Result<(Capture, LocalCopy), End> {
-        let (path, root, shared) = (self.config.path.clone(), self.config.root.clone(), Arc::clone(&self.shared));
-        let clock = Arc::clone(self.cluster.clock());
-        let opening = task::blocking(move || {
-            let mut capture = Capture::open_below(root, &path, clock)?;
-            let file = LocalCopy::at(&path, capture.page_size(), &shared.note);
-            Ok::<_, OpenError>((capture.check_wal(), capture, file))
-        });
-        let opened = opening.await.map_err(|error| End::Unusable(error.to_string()))?;
-        let (mut checked, mut capture, file) = opened.map_err(|error| end_of(CaptureError::Unusable(error)))?;
-        while let Err(error) = checked {
-            if !matches!(error, CaptureError::Busy) {
-                return Err(end_of(error));
-            }
-            time::sleep(random::jitter(OPENING_PAUSE)).await;
-            let checking = task::blocking(move || (capture.check_wal(), capture)).await;
-            (checked, capture) = checking.map_err(|error| End::Unusable(error.to_string()))?;
-        }
-        Ok((capture, file))
     }
 }

@@ -212,6 +212,9 @@ impl<'a> Session<'a> {
 
     async fn take_in(&mut self, step: Step) -> Result<(), End> {
         self.shared.watch_replaced(step.replaced);
+        if step.has_missed_wal {
+            self.config.keeper.missed(self.config, self.shared);
+        }
         for piece in step.pieces {
             let ends = piece.end.is_some();
             if ends {
@@ -364,6 +367,7 @@ impl<'a> Session<'a> {
             position: self.head,
             epoch: self.epoch,
             destinations: BTreeMap::new(),
+            voters: 0,
         };
         self.waiting.answer(&receipt, |at| self.shared.confirm(Confirmation { at, cluster: receipt.cluster.clone() }));
     }

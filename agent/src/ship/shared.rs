@@ -1,15 +1,19 @@
 //! What a database's task and its handles share.
 
+use std::ffi::OsStr;
+use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use seawall_host::time::Instant;
+use seawall_host::watch::{self, OnChange, Watch};
 use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
 
 use super::note::NoteWriter;
-use crate::capture::{ReplacedFile, SuspendedCapture};
+use crate::capture::{ReplacedFile, SuspendedCapture, with_wal};
 use crate::status::{DatabaseState, DatabaseStatus};
 use crate::{Receipt, SyncError};
 
@@ -29,6 +33,17 @@ pub(crate) struct Shared {
     requests: Mutex<Requests>,
     pub(super) requested: Notify,
     pub(crate) note: NoteWriter,
+    pub(super) brief_connections: BriefConnections,
+}
+
+/// What the [`Keeper`](super::Keeper) knows about a database.
+#[derive(Default)]
+pub(super) struct BriefConnections {
+    /// Somebody has used the WAL next to it.
+    pub(super) has_seen_wal: AtomicBool,
+    /// How often that was gone before it could be read.
+    pub(super) missed: AtomicU32,
+    pub(super) is_kept: AtomicBool,
 }
 
 /// Evidence that a database is shipped: all that was committed before a moment is acknowledged.
@@ -64,6 +79,19 @@ impl Shared {
     /// The database has started, or waits for something that only concerns itself.
     pub(super) fn end_turn(&self) {
         self.turn.lock().take();
+    }
+
+    /// Calls `on_change` whenever the database at `path` or its WAL changes.
+    pub(crate) fn watch(self: &Arc<Self>, path: &Path, on_change: impl Fn() + Send + Sync + 'static) -> Watch {
+        let (path, wal) = with_wal(path);
+        let (shared, wal_name) = (Arc::clone(self), wal.file_name().map(OsStr::to_owned));
+        let on_change: OnChange = Arc::new(move |name| {
+            if Some(name) == wal_name.as_deref() {
+                shared.brief_connections.has_seen_wal.store(true, Ordering::Relaxed);
+            }
+            on_change();
+        });
+        watch::on_change(&[&path, &wal], &on_change)
     }
 
     /// The status now.

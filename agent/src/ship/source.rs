@@ -120,6 +120,8 @@ pub(super) struct Step {
     pub(super) is_resyncing: bool,
     /// Why it has to be compared, if that was found just now.
     pub(super) discontinuity: Option<Discontinuity>,
+    /// Since the last step, a WAL was gone before it could be read.
+    pub(super) has_missed_wal: bool,
     /// Files that were replaced under an application.
     pub(super) replaced: Vec<ReplacedFile>,
     /// The last transaction captured.
@@ -156,6 +158,8 @@ pub(super) struct Source {
     resync: Option<Resync>,
     /// Something was missed: the files have to be opened again.
     must_reattach: bool,
+    /// See [`Step::has_missed_wal`].
+    has_missed_wal: bool,
     /// Files that were replaced under an application, until the session takes them.
     replaced: Vec<ReplacedFile>,
     /// Why this source has detached from the database, for the next step to return.
@@ -267,6 +271,7 @@ impl Source {
             capture,
             resync,
             must_reattach: false,
+            has_missed_wal: false,
             replaced: Vec::new(),
             end: None,
             waited_for: 0,
@@ -328,6 +333,7 @@ impl Source {
         step.transactions = std::mem::take(&mut self.writer.transactions);
         step.last = self.writer.last;
         step.is_resyncing = self.resync.is_some();
+        step.has_missed_wal = std::mem::take(&mut self.has_missed_wal);
         step.replaced = self.take_replaced();
         Ok(step)
     }
@@ -338,7 +344,7 @@ impl Source {
         }
         self.reattach_if_needed()?;
         match self.capture_some(step, budget, deadline) {
-            Err(CaptureError::Discontinuity(discontinuity)) if self.compare_again() => {
+            Err(CaptureError::Discontinuity(discontinuity)) if self.compare_again(discontinuity) => {
                 step.discontinuity = Some(discontinuity);
                 step.found = true;
                 Ok(())
@@ -402,7 +408,8 @@ impl Source {
 
     /// Something was missed. Compares the database with what is captured so far, which the cluster has or is about to
     /// have; false if that is unknown, because a transaction was interrupted in the middle.
-    fn compare_again(&mut self) -> bool {
+    fn compare_again(&mut self, cause: Discontinuity) -> bool {
+        self.has_missed_wal |= cause == Discontinuity::Rewritten;
         self.replaced.extend(self.capture.replaced_file());
         match &mut self.resync {
             Some(resync) => resync.start_over(),
@@ -437,7 +444,7 @@ impl Source {
         match self.reattach_if_needed().and_then(|()| self.hold_some(limit)) {
             Ok(held) => held,
             Err(CaptureError::Busy) => HoldOutcome::InWal,
-            Err(CaptureError::Discontinuity(_)) if self.compare_again() => HoldOutcome::Gathered,
+            Err(CaptureError::Discontinuity(cause)) if self.compare_again(cause) => HoldOutcome::Gathered,
             Err(end) => {
                 // The next step may be far in the future, and the WAL must not wait for it.
                 self.capture.detach();

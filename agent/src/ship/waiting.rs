@@ -97,6 +97,7 @@ mod tests {
             position,
             epoch: Epoch(1),
             destinations: BTreeMap::new(),
+            voters: 0,
         }
     }
 

@@ -177,6 +177,23 @@ impl WalIndex {
         self.file.is_locked(IN_USE..IN_USE + 1)
     }
 
+    /// Counts as a connection from now on, so that the next one does not build the index anew. Only while a connection
+    /// has it open: otherwise it may be out of date. False if it is being built.
+    ///
+    /// # Errors
+    /// The operating system's.
+    pub fn keep_in_use(&self) -> io::Result<bool> {
+        self.file.lock_shared(IN_USE)
+    }
+
+    /// Deletes it, if it is at `path`. Only while no connection has it open.
+    ///
+    /// # Errors
+    /// The operating system's.
+    pub fn delete(&self, path: &Path) -> io::Result<()> {
+        self.file.take_away(path, None)
+    }
+
     /// Whether a checkpoint is running.
     ///
     /// # Errors

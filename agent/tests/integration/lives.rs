@@ -117,6 +117,23 @@ fn a_database_that_was_written_while_nobody_looked_is_compared() {
 }
 
 #[test]
+fn a_connection_that_came_and_went_before_the_present_one_is_no_sign_of_exclusive_locking() {
+    if !has_python() {
+        return;
+    }
+    let (_directory, path, mut follower) = followed();
+    let mut first = Application::start(&path, None);
+    first.sql("UPDATE t SET n = -1 WHERE id = 7");
+    first.end();
+    let mut second = Application::start(&path, None);
+    second.sql("UPDATE t SET n = -1 WHERE id = 700");
+    while follower.cycle() {}
+    assert_eq!(follower.discontinuities, ["rewritten"]);
+    follower.compare();
+    second.end();
+}
+
+#[test]
 fn a_file_that_is_copied_or_moved_into_place_is_the_next_state_and_stays_as_it_is() {
     let (directory, path, mut follower) = followed();
     let backup = directory.path().join("backup.db");

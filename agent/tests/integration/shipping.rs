@@ -35,6 +35,8 @@ pub fn config(fake: &Fake, path: &Path, take_over: bool) -> AgentConfig {
         credentials: None,
         placement: Placement::Apart,
         claims: ClaimOptions::default(),
+        turn_on_wal: true,
+        keep_open: false,
     }
 }
 
@@ -433,7 +435,7 @@ async fn unusable_databases_say_why_and_are_taken_up_once_they_are_mended() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("app.db");
     let fake = Fake::start(1).await;
-    let agent = start(&fake, &path).await;
+    let agent = Agent::start(AgentConfig { turn_on_wal: false, ..config(&fake, &path, false) }).await.unwrap();
     let says = |text: &'static str| {
         let handle = agent.databases().all()[0].clone();
         move || handle.status().last_error.is_some_and(|error| error.contains(text))

@@ -120,7 +120,7 @@ fn the_savepoint_defect_of_old_sqlite_is_survived() {
     let Some(follower) = torture("savepoints", seconds(), 2) else { return };
     // On a busy machine, a process that recovers the WAL after a kill may also restart it under the follower, which then
     // compares the whole database.
-    let expected = ["short-chain", "lost-guard", "wal-header"];
+    let expected = ["short-chain", "lost-guard", "rewritten", "wal-header"];
     let surprises = &follower.discontinuities;
     assert!(surprises.iter().all(|reason| expected.contains(reason)), "{surprises:?}");
 }

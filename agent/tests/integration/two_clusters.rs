@@ -117,6 +117,8 @@ async fn in_haste() {
         credentials: None,
         placement: Placement::Apart,
         claims: ClaimOptions::default(),
+        turn_on_wal: true,
+        keep_open: false,
     });
     let agent = agent.await.unwrap();
     let database = agent.databases().all().remove(0);

@@ -124,7 +124,7 @@ impl Mistake<'_> {
             let databases = format!("{}, {{ path: idle.db, name: idle }}", machine.database_entry());
             let destinations = self.stage.destination_sections();
             let text = format!("databases: [ {databases} ]\ndestinations:\n{destinations}{}", views.keys()?);
-            fs::write(machine.configuration(), text)?;
+            fs::write(machine.configuration(), format!("turn-on-wal: false\n{text}"))?;
             self.start_unprotected(&machine, "its database is not in WAL mode")?;
             self.stop_unprotected(&machine);
             set_journal_mode(&machine.database(), "WAL")?;

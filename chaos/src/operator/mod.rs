@@ -1,5 +1,5 @@
-//! An operator who works while faults act. It follows `docs/operations.md`, one task after another, and repeats what
-//! fails.
+//! An operator who works while faults act. It follows `docs/nodes/operations.md`, one task after another, and repeats
+//! what fails.
 
 mod commands;
 mod tasks;

@@ -1,5 +1,5 @@
-//! Moves an application to another machine, as `docs/disaster.md` says, and then brings the old machine back; or starts
-//! another machine with a snapshot of its disk.
+//! Moves an application to another machine, as `docs/nodes/losses.md` says, and then brings the old machine back; or
+//! starts another machine with a snapshot of its disk.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! What an operator does in a scenario during the faults. The tasks are those of `docs/operations.md`.
+//! What an operator does in a scenario during the faults. The tasks are those of `docs/nodes/operations.md`.
 
 use std::time::Duration;
 

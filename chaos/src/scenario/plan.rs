@@ -141,7 +141,7 @@ pub enum Action {
     },
 }
 
-/// The steps in `docs/security.md`.
+/// The steps in `docs/nodes/certificates.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AuthorityStep {

@@ -203,7 +203,7 @@ impl Check<'_> {
     }
 
     /// Whether the state was promised after a recovery, and before any destination had caught up. A destination that was
-    /// ahead of the recovered cluster gets such commits as one object (`docs/no-majority.md`).
+    /// ahead of the recovered cluster gets such commits as one object (`docs/how-to/lose-a-majority.md`).
     fn may_be_spanned(&self, before: &[Given], given: &Given) -> bool {
         let Some(loss) = self.facts.losses_ms.iter().rfind(|loss| **loss < given.at.ms) else { return false };
         let is_receipt = |other: &Given| other.asked.at.ms > *loss && !other.promise.destinations.is_empty();

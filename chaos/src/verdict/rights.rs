@@ -1,5 +1,5 @@
 //! Callers without a right get no promise and no data, starting shortly after the right was removed on all nodes.
-//! Agents with the right are not affected. (`docs/security.md`: the next call is refused, and open streams end at
+//! Agents with the right are not affected. (`docs/nodes/certificates.md`: the next call is refused, and open streams end at
 //! once.)
 
 use super::facts::{At, Database, Facts};

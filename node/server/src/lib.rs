@@ -14,4 +14,5 @@ mod readiness;
 pub mod restore;
 pub mod security;
 pub mod service;
+mod socket;
 pub mod verification;

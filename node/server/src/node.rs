@@ -1,6 +1,7 @@
 //! A whole node: starts and stops its parts in order.
 
 use std::io;
+use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -157,6 +158,8 @@ pub struct NodeParts {
     /// Whether this is a single machine, next to its databases. Then it refuses to start if it has lost an image,
     /// because it can start without its data instead. And it notices a copy of itself.
     pub is_single_machine: bool,
+    /// A unix socket for commands on this machine, if the node listens elsewhere. Whoever may open it may do everything.
+    pub socket: Option<PathBuf>,
 }
 
 impl NodeParts {
@@ -169,7 +172,7 @@ impl NodeParts {
         let opened = config.destinations.iter().map(|config| destination::open(config, &environment));
         let destinations = opened.collect::<Result<Vec<_>, _>>()?;
         let sizes = NodeSizes::default();
-        Ok(Self { open_kv, destinations, sizes, metrics: None, pages: None, is_single_machine: false })
+        Ok(Self { open_kv, destinations, sizes, metrics: None, pages: None, is_single_machine: false, socket: None })
     }
 }
 
@@ -178,6 +181,7 @@ pub struct Node {
     // Fields are dropped in this order: the servers first, and everything that pins the log before the log itself.
     released: ReleasedLog,
     server: Server,
+    _socket: Option<Server>,
     _http: Option<Server>,
     cluster: Arc<ClusterService>,
     streams: Arc<Streams>,
@@ -204,7 +208,7 @@ impl Node {
     }
 
     async fn begin(config: NodeConfig, parts: NodeParts) -> Result<Self, StartNodeError> {
-        let NodeParts { open_kv, mut destinations, sizes, metrics, pages, is_single_machine } = parts;
+        let NodeParts { open_kv, mut destinations, sizes, metrics, pages, is_single_machine, socket } = parts;
         if config.witness {
             // What is uploaded comes from images; without destinations, no log is kept for them either.
             destinations.clear();
@@ -299,7 +303,17 @@ impl Node {
             access.know_nodes(replica.node_ids());
             spawn_owned(watch_nodes(replica.clone(), Arc::clone(&access)))
         });
-        let server = net::serve(config.listen, security::protect(routes, Arc::clone(&access)), options).await?;
+        let at_socket = |services| crate::socket::routes(services, replica.clone(), Arc::clone(&cluster));
+        let guarded = security::protect(routes.clone(), Arc::clone(&access));
+        let guarded = if config.listen.host().is_none() && !access.is_guarded() { at_socket(guarded) } else { guarded };
+        let server = net::serve(config.listen, guarded, options).await?;
+        let socket = match socket {
+            Some(path) => {
+                let open = at_socket(security::protect(routes, Access::open()));
+                Some(net::serve(Address::Unix(path), open, ServeOptions::default()).await?)
+            }
+            None => None,
+        };
         let http = match config.http {
             Some(address) => {
                 let readiness = Arc::new(ReplicaReadiness::new(replica.clone()));
@@ -322,10 +336,10 @@ impl Node {
             None => None,
         };
         let gauges = spawn_owned(Gauges::new(replica.clone(), Arc::clone(&streams)).run());
-        tracing::info!(id = config.id, address = %server.address(), "started");
         Ok(Self {
             released,
             server,
+            _socket: socket,
             _http: http,
             cluster,
             streams,

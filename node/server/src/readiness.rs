@@ -77,6 +77,12 @@ async fn ask(replica: Replica, seen: Arc<Mutex<Seen>>) {
     }
 }
 
+/// Whether a node is ready now, for callers that ask seldom. An error says why it is not.
+pub(crate) async fn ask_once(replica: &Replica) -> Result<(), String> {
+    replica.cluster().problem.map_or(Ok(()), Err)?;
+    answer(replica).await
+}
+
 async fn answer(replica: &Replica) -> Result<(), String> {
     let index = replica.read_index(RESPONSE_TIMEOUT).await.map_err(|error| match error {
         ProposeError::NotLeader { .. } => "no leader is known".to_owned(),

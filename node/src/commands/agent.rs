@@ -93,6 +93,8 @@ impl RunningAgent {
             credentials: client.credentials(),
             placement,
             claims,
+            turn_on_wal: config.turn_on_wal,
+            keep_open: config.keep_open,
         });
         let agent = agent.await.map_err(|error| failure(&error))?;
         let http = match http {

@@ -18,26 +18,28 @@ const CONFIG_VARIABLE: &str = "SEAWALL_CLIENT_CONFIG";
 /// The variable with a token, for when no file with one is named.
 const TOKEN_VARIABLE: &str = "SEAWALL_TOKEN";
 
+const HEADING: &str = "Options for a cluster on other machines";
+
 /// The credentials for nodes, and how nodes are verified.
 #[derive(Args, Clone, Debug)]
 pub(super) struct ClientArgs {
     /// A client.yml with nodes, certificates and token [default: $SEAWALL_CLIENT_CONFIG].
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["tls_ca", "tls_cert", "tls_key", "token_file", "insecure"])]
+    #[arg(help_heading = HEADING, long, value_name = "FILE", conflicts_with_all = ["tls_ca", "tls_cert", "tls_key", "token_file", "insecure"])]
     client_config: Option<PathBuf>,
     /// The cluster's CA certificate (PEM).
-    #[arg(long, value_name = "FILE", requires_all = ["tls_cert", "tls_key"])]
+    #[arg(help_heading = HEADING, long, value_name = "FILE", requires_all = ["tls_cert", "tls_key"])]
     tls_ca: Option<PathBuf>,
     /// Your certificate (PEM).
-    #[arg(long, value_name = "FILE", requires_all = ["tls_ca", "tls_key"])]
+    #[arg(help_heading = HEADING, long, value_name = "FILE", requires_all = ["tls_ca", "tls_key"])]
     tls_cert: Option<PathBuf>,
     /// The private key of your certificate (PEM).
-    #[arg(long, value_name = "FILE", requires_all = ["tls_ca", "tls_cert"])]
+    #[arg(help_heading = HEADING, long, value_name = "FILE", requires_all = ["tls_ca", "tls_cert"])]
     tls_key: Option<PathBuf>,
     /// A file with your token [default: $SEAWALL_TOKEN].
-    #[arg(long, value_name = "FILE", requires = "tls_ca")]
+    #[arg(help_heading = HEADING, long, value_name = "FILE", requires = "tls_ca")]
     token_file: Option<PathBuf>,
     /// Connect to other machines in plain text, without verifying that they are nodes.
-    #[arg(long, conflicts_with = "tls_ca")]
+    #[arg(help_heading = HEADING, long, conflicts_with = "tls_ca")]
     insecure: bool,
 }
 
@@ -47,6 +49,7 @@ pub(super) struct Client {
     /// The same, if there is a certificate.
     replaceable: Option<Arc<ReplaceableCredentials>>,
     _rotation: Option<OwnedTask>,
+    relay: Option<PathBuf>,
 }
 
 impl Client {
@@ -55,13 +58,18 @@ impl Client {
     pub(super) async fn open(config: &ClientConfig) -> Result<Self, CommandError> {
         let Some(security) = &config.security else {
             let credentials = (!config.insecure).then(|| Arc::new(LocalOnly) as Arc<dyn Credentials>);
-            return Ok(Self { credentials, replaceable: None, _rotation: None });
+            return Ok(Self { credentials, replaceable: None, _rotation: None, relay: None });
         };
         let opened = open_client(security).await;
         let (credentials, rotation) = opened.map_err(|error| CommandError::usage(error.to_string()))?;
         let credentials = Arc::new(ReplaceableCredentials::new(credentials));
         let replaceable = Some(Arc::clone(&credentials));
-        Ok(Self { credentials: Some(credentials), replaceable, _rotation: Some(rotation) })
+        Ok(Self { credentials: Some(credentials), replaceable, _rotation: Some(rotation), relay: None })
+    }
+
+    /// Makes all calls through the socket of a node on this machine, which needs no credentials.
+    pub(super) fn through(socket: PathBuf) -> Self {
+        Self { credentials: None, replaceable: None, _rotation: None, relay: Some(socket) }
     }
 
     /// Uses the certificate and token of `other` from now on, if both have one.
@@ -79,7 +87,7 @@ impl Client {
 
     /// How to call a node.
     pub(super) fn options(&self) -> ChannelOptions {
-        ChannelOptions::with_credentials(self.credentials())
+        ChannelOptions { relay: self.relay.clone(), ..ChannelOptions::with_credentials(self.credentials()) }
     }
 }
 

@@ -1,29 +1,27 @@
 //! Which cluster a command calls, and how its status is printed.
 
-use std::path::Path;
 use std::time::Duration;
 
+use super::local::{LocalArgs, Part, not_found};
 use clap::Args;
 use futures::TryStreamExt;
 use schemars::JsonSchema;
 use seawall_history::GenerationId;
-use seawall_host::disk;
 use seawall_host::net::{Address, Channel, ChannelOptions};
 use seawall_host::time::{self, UnixMillis};
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
+use seawall_proto::node_name::NodeName;
 use seawall_proto::v1::restore_client::RestoreClient;
 use seawall_proto::v1::{DatabaseStatus, DestinationStatus, ListBackupsRequest, NodeStatus, VerificationResult};
 use seawall_server::restore::show_time;
 use serde::Serialize;
 
 use super::agent_view::AgentView;
-use super::beside::find_socket;
 use super::client_args::{Client, ClientArgs};
 use super::error::CommandError;
 use super::holdings_view::HoldingsView;
-use super::run::DEFAULT_CONFIG;
-use crate::config::{NODE_SOCKET, RunConfig, machine, process_environment};
+use crate::config::{machine, process_environment};
 
 /// How long a node may take to list its destinations.
 const BACKUPS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -34,9 +32,11 @@ const CLUSTER_VARIABLE: &str = "SEAWALL_CLUSTER";
 /// Which cluster.
 #[derive(Args)]
 pub(super) struct ClusterArgs {
-    /// Nodes of the cluster, with their ports unless those are 7400; one that answers is enough [default:
-    /// $SEAWALL_CLUSTER, or those of the client.yml, or of the `seawall run` in this directory].
-    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = node_address)]
+    #[command(flatten)]
+    pub(super) local: LocalArgs,
+    /// Ask these machines instead, with their ports unless those are 7400; one that answers is enough [default:
+    /// $SEAWALL_CLUSTER, or those of the client.yml].
+    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = node_address, conflicts_with_all = ["config", "socket"])]
     cluster: Vec<Address>,
     #[command(flatten)]
     pub(super) client: ClientArgs,
@@ -50,7 +50,7 @@ fn node_address(text: &str) -> Result<Address, String> {
 impl ClusterArgs {
     /// The nodes that the command line, the environment or a client.yml names.
     async fn named(&self) -> Result<Vec<Address>, CommandError> {
-        if !self.cluster.is_empty() {
+        if !self.cluster.is_empty() || self.local.is_given() {
             return Ok(self.cluster.clone());
         }
         let Some(text) = process_environment(CLUSTER_VARIABLE) else { return self.client.cluster().await };
@@ -58,27 +58,16 @@ impl ClusterArgs {
         nodes.map_err(|error| CommandError::usage(format!("{CLUSTER_VARIABLE}: {error}")))
     }
 
-    /// The named nodes, or else those of the configuration in the working directory, and how to call them.
+    /// The named nodes, or else those of the Seawall on this machine, and how to call them.
     pub(super) async fn open(&self) -> Result<(Vec<Address>, Client), CommandError> {
         let named = self.named().await?;
         if !named.is_empty() {
             let client = self.client.open(&named, None).await?;
             return Ok((named, client));
         }
-        let file = Path::new(DEFAULT_CONFIG);
-        if !disk::exists(file).await.unwrap_or(true) {
-            let Some(socket) = find_socket(NODE_SOCKET, "--cluster").await? else {
-                let problem = "no cluster given: use --cluster HOST:PORT, set SEAWALL_CLUSTER, name it in client.yml, \
-                               or run this in the directory where `seawall run` was started";
-                return Err(CommandError::usage(problem));
-            };
-            let nodes = vec![Address::Unix(std::path::absolute(&socket).unwrap_or(socket))];
-            let client = self.client.open(&nodes, None).await?;
-            return Ok((nodes, client));
-        }
-        let config = RunConfig::load(file, &process_environment).await?;
-        let client = self.client.open(&config.agent.cluster, Some(config.agent.client)).await?;
-        Ok((config.agent.cluster, client))
+        let local = self.local.find(Part::Node).await?;
+        let otherwise = "For a cluster on other machines, use --cluster HOST:PORT, or set SEAWALL_CLUSTER";
+        local.ok_or_else(|| not_found(otherwise))?.cluster(&self.client).await
     }
 }
 
@@ -121,6 +110,12 @@ pub(super) struct NodeView {
     pub(super) version: Option<String>,
     /// What it has on its disk; `None` without --details, or if it does not answer the leader.
     pub(super) holdings: Option<HoldingsView>,
+}
+
+impl NodeView {
+    pub(super) fn name(&self) -> NodeName<'_> {
+        NodeName::new(self.id, &self.address)
+    }
 }
 
 impl From<NodeStatus> for NodeView {
@@ -262,20 +257,6 @@ pub(super) fn table(rows: &[Vec<String>]) -> Vec<String> {
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     };
     rows.iter().map(line).collect()
-}
-
-/// The rows of a table of databases.
-pub(super) fn database_rows(databases: &[DatabaseView]) -> Vec<Vec<String>> {
-    let heading = ["DATABASE", "GENERATION", "EPOCH", "TXID", "CHECKSUM", "NEWEST COMMIT", "WAL", "AGENT"];
-    let rows = databases.iter().map(|database| {
-        let [generation, time] =
-            [&database.generation, &database.time].map(|it| it.as_deref().unwrap_or("-").to_owned());
-        let mut row = vec![database.name.clone(), generation];
-        row.extend([database.epoch, database.txid].map(|number| number.to_string()));
-        row.extend([database.checksum.clone(), time, database.agent.wal_cell(), database.agent.cell()]);
-        row
-    });
-    std::iter::once(heading.map(str::to_owned).to_vec()).chain(rows).collect()
 }
 
 #[cfg(test)]

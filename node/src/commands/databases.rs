@@ -5,7 +5,6 @@ mod remove;
 pub(super) use remove::RemovalView;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
@@ -19,22 +18,20 @@ use serde::Serialize;
 use super::cluster_call::{ClusterArgs, DatabaseView, table};
 use super::destination_args::DestinationArgs;
 use super::error::CommandError;
-use super::restore_sources::{configured, nothing_at, open_location};
+use super::local::Part;
+use super::restore_sources::{configured, nothing_at, open_location, show_place};
 use super::{print, print_json};
 use crate::cluster_status::status_of;
 use crate::location::BackupLocation;
 
-/// List the databases of a cluster or destination, with their sizes and the times of their newest commits.
+/// List the databases, with their sizes and the times of their newest commits.
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(super) struct DatabasesArgs {
     #[command(subcommand)]
     operation: Option<Operation>,
-    /// Include the cluster and all destinations of this seawall.yml or node.yml, with its credentials.
-    #[arg(long, value_name = "FILE", conflicts_with = "cluster")]
-    config: Option<PathBuf>,
-    /// A destination (file:///backups, s3://bucket/prefix) or a cluster (seawall://HOST:PORT,…) [default: that of
-    /// --cluster].
+    /// A destination (file:///backups, s3://bucket/prefix) or a cluster (seawall://HOST:PORT,…) [default: the Seawall on
+    /// this machine].
     #[arg(value_name = "URL", conflicts_with = "cluster")]
     urls: Vec<String>,
     /// Print JSON: an array with one object per database.
@@ -48,7 +45,7 @@ pub(super) struct DatabasesArgs {
 
 #[derive(Subcommand)]
 enum Operation {
-    /// Remove a database that no agent ships any more, with its copies and its history on every node.
+    /// Remove a database that is no longer backed up, with its copies on every machine.
     Remove(remove::RemoveArgs),
 }
 
@@ -63,8 +60,10 @@ impl DatabasesArgs {
             let url: LocationUrl = text.parse().map_err(|error| CommandError::usage(format!("{error}")))?;
             locations.push(open_location(&url, false, client, &self.destinations).await?);
         }
-        if let Some(file) = &self.config {
-            locations.extend(configured(file, false, client, self.destinations.identities().await?).await?);
+        if self.cluster.local.is_given()
+            && let Some(local) = self.cluster.local.find(Part::Node).await?
+        {
+            locations.extend(configured(&local, false, client, self.destinations.identities().await?).await?);
         }
         if locations.is_empty() {
             let (nodes, client) = self.cluster.open().await?;
@@ -164,14 +163,14 @@ async fn of_destination(destination: &Arc<dyn Destination>) -> Result<Vec<Stored
 }
 
 fn rows(databases: &[StoredView]) -> Vec<Vec<String>> {
-    let heading = ["DATABASE", "NEWEST COMMIT", "SIZE", "STORED", "GENERATION", "TXID", "AT"];
+    let heading = ["DATABASE", "NEWEST COMMIT", "SIZE", "STORED", "TXID", "AT"];
     let bytes = |bytes: Option<u64>| bytes.map(|bytes| BinaryBytes(bytes).to_string());
     let rows = databases.iter().map(|database| {
-        let StoredView { name, generation, txid, time, size_bytes, stored_bytes, source, .. } = database;
+        let StoredView { name, txid, time, size_bytes, stored_bytes, source, .. } = database;
         let txid = txid.map(|txid| txid.to_string());
-        let known = [time.clone(), bytes(*size_bytes), bytes(*stored_bytes), generation.clone(), txid];
+        let known = [time.clone(), bytes(*size_bytes), bytes(*stored_bytes), txid];
         let known = known.map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
-        [vec![name.clone()], known.to_vec(), vec![source.clone()]].concat()
+        [vec![name.clone()], known.to_vec(), vec![show_place(source).to_owned()]].concat()
     });
     std::iter::once(heading.map(str::to_owned).to_vec()).chain(rows).collect()
 }

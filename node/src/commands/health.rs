@@ -2,10 +2,11 @@
 
 use std::error::Error;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
+use super::local::{LocalArgs, Part, not_found};
 use axum::body::to_bytes;
 use clap::Args;
 use schemars::JsonSchema;
@@ -22,7 +23,7 @@ use url::Url;
 use super::client_args::Client;
 use super::error::CommandError;
 use super::{print, print_json};
-use crate::config::{ClientConfig, load_cluster, process_environment};
+use crate::config::{ClientConfig, Service as Configured, load_node_for_calls, process_environment};
 
 /// The maximum length of an answer's text, in bytes; the message leaves out the rest.
 const MAX_TEXT_BYTES: usize = 4 << 10;
@@ -30,21 +31,21 @@ const MAX_TEXT_BYTES: usize = 4 << 10;
 /// Health is served in plain text unless a node's configuration says otherwise, and has no secrets.
 const IN_PLAIN_TEXT: ClientConfig = ClientConfig { cluster: Vec::new(), security: None, insecure: true };
 
-/// Check the health of a node or agent, for containers and service managers.
+/// Check that Seawall runs and can work, for containers and service managers.
 ///
-/// Exits with 0 if it is healthy, and with 1 if it is not or does not answer in time.
+/// Exits with 0 if it can, and with 1 if it cannot or does not answer in time. `seawall status` says whether the
+/// databases are safe.
 #[derive(Args)]
 pub(super) struct HealthArgs {
-    /// The URL to check. At the `http` address of a node: /safe (all databases are safe), /readyz (a majority answers,
-    /// and the node keeps up) or /healthz (it runs). At that of an agent: /shipping (all commits reach the cluster) or
-    /// /healthz. Only restart a program because of /healthz.
-    #[arg(long, value_name = "http://HOST:PORT/PATH", required_unless_present = "config")]
+    #[command(flatten)]
+    local: LocalArgs,
+    /// Check this URL instead. At the `http` address of `seawall run` or a node: /safe (all databases are safe), /readyz
+    /// (a majority answers, and this machine keeps up) or /healthz (it runs). At that of an agent: /shipping (all commits
+    /// reach the cluster) or /healthz. Only restart a program because of /healthz.
+    #[arg(long, value_name = "http://HOST:PORT/PATH", conflicts_with_all = ["config", "socket"])]
     url: Option<HealthUrl>,
-    /// Check /readyz at the `node.http` address of this node.yml.
-    #[arg(long, value_name = "FILE", conflicts_with = "url")]
-    config: Option<PathBuf>,
-    /// Check /healthz instead: whether the node runs. For services that restart a node that hangs.
-    #[arg(long, requires = "config")]
+    /// Only check that it runs, even without a majority. For services that restart a program that hangs.
+    #[arg(long, conflicts_with = "url")]
     alive: bool,
     /// How long to wait for the answer, such as 500ms, 3s.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "3s")]
@@ -64,12 +65,14 @@ pub(super) struct HealthView {
 
 impl HealthArgs {
     pub(super) async fn run(self) -> Result<(), CommandError> {
-        let (url, client) = match (self.url, self.config) {
-            (Some(url), _) => (url, Client::open(&IN_PLAIN_TEXT).await?),
-            (None, Some(file)) => configured(&file, if self.alive { "/healthz" } else { "/readyz" }).await?,
-            (None, None) => return Err(CommandError::usage("use --url or --config to say what to check")),
+        let (url, client) = match self.url {
+            Some(url) => (url, Client::open(&IN_PLAIN_TEXT).await?),
+            None => of_local(&self.local, if self.alive { "/healthz" } else { "/readyz" }).await?,
         };
-        let asked = format!("http://{}{}", url.address, url.path);
+        let asked = match &url.address {
+            Address::Tcp(address) => format!("http://{address}{}", url.path),
+            socket @ Address::Unix(_) => socket.to_string(),
+        };
         let answer = match time::timeout(self.timeout, get(&url, client.options())).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(error)) => {
@@ -120,10 +123,26 @@ impl FromStr for HealthUrl {
     }
 }
 
-/// The URL of `path` at a node, from its configuration.
-async fn configured(file: &Path, path: &str) -> Result<(HealthUrl, Client), CommandError> {
-    let config = load_cluster(file, &process_environment).await;
-    let config = config.map_err(|error| CommandError::failure(error.to_string()))?.node;
+/// Where the Seawall of this machine serves `path`.
+async fn of_local(local: &LocalArgs, path: &str) -> Result<(HealthUrl, Client), CommandError> {
+    // Docker reserves the exit code 2.
+    let found = local.find(Part::Node).await.map_err(|error| CommandError::failure(error.to_string()))?;
+    let local = found.ok_or_else(|| not_found("Or name what to check with --url"))?;
+    match (&local.service, &local.file) {
+        (Configured::Node, Some(file)) => of_node(file, path).await,
+        (Configured::Agent { .. }, _) => Err(CommandError::usage("for an agent, use --url with its `http` address")),
+        _ => {
+            local.check(Part::Node).await?;
+            let address = Address::Unix(local.socket(Part::Node).unwrap_or_default());
+            Ok((HealthUrl { address, path: path.to_owned() }, Client::open(&IN_PLAIN_TEXT).await?))
+        }
+    }
+}
+
+/// The URL of `path` at a separate node, from its configuration.
+async fn of_node(file: &Path, path: &str) -> Result<(HealthUrl, Client), CommandError> {
+    let config = load_node_for_calls(file, &process_environment).await;
+    let config = config.map_err(|error| CommandError::failure(error.to_string()))?;
     let Some(address) = config.http else {
         let message = format!("{}: node.http is not set: set it to check the health of the node", file.display());
         return Err(CommandError::failure(message));

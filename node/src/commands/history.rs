@@ -8,14 +8,18 @@ use seawall_server::restore::{Gap, GenerationSummary, History, LeftBehind, Level
 use serde::Serialize;
 
 use super::error::CommandError;
+use super::restore_sources::show_place;
 use super::source_args::SourceArgs;
 use super::{counted, print, print_json};
 
-/// List what can be restored: transactions, times, levels and sizes, what is lost in between, and the generations.
+/// List the states that can be restored, with their txids and times.
 ///
 /// This only looks at the names of objects; `seawall verify` reads them.
 #[derive(Args)]
 pub(super) struct HistoryArgs {
+    /// Also list where the states are stored, and the generations: which machine has written which of them.
+    #[arg(long)]
+    details: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -29,13 +33,17 @@ impl HistoryArgs {
         let found = history(source.as_ref()).await.map_err(|error| CommandError::failure(error.to_string()))?;
         found.warnings.iter().for_each(|warning| eprintln!("seawall: {warning}"));
         if found.newest.is_none() && found.left_behind.is_empty() {
-            let (location, advice) = (source.describe(), self.source.advice().await);
+            let (location, advice) = (show_place(source.describe()), self.source.advice().await);
             return Err(CommandError::failure(format!("{location} has no backup of {database}; {advice}")));
         }
         if self.json {
             return print_json(&HistoryView { database: database.as_str(), contents: (&found).into() });
         }
-        show_history(database.as_str(), source.describe(), &found).iter().try_for_each(|line| print(line))
+        let details = if self.details { show_details(&found) } else { Vec::new() };
+        show_history(database.as_str(), source.describe(), &found)
+            .iter()
+            .chain(&details)
+            .try_for_each(|line| print(line))
     }
 }
 
@@ -179,10 +187,8 @@ fn generations(history: &History) -> Vec<GenerationView> {
 /// A history for people.
 pub(super) fn show_history(database: &str, source: &str, history: &History) -> Vec<String> {
     let mut lines = vec![match &history.newest {
-        Some(newest) => {
-            format!("{database}: the newest state is txid {} of generation {}", newest.txid(), newest.generation())
-        }
-        None => format!("{source} has no history of {database}"),
+        Some(newest) => format!("{database}: the newest state is txid {}. You can restore:", newest.txid()),
+        None => format!("{} has no history of {database}", show_place(source)),
     }];
     let runs = history.runs.iter().map(|timed| (timed.run.first, show_run(timed)));
     let mut parts: Vec<_> = runs.chain(history.gaps.iter().map(|gap| (gap.first, show_gap(gap)))).collect();
@@ -192,15 +198,23 @@ pub(super) fn show_history(database: &str, source: &str, history: &History) -> V
             .push("  nothing can be restored: there is no snapshot, and the first transactions are missing".to_owned());
     }
     lines.extend(parts.into_iter().map(|(_, line)| line));
-    lines.extend(history.levels.iter().map(|LevelTotal { origin, level, objects, bytes }| {
-        let name = if level.as_str() == "snapshot" { "snapshots".to_owned() } else { format!("level {level}") };
-        format!("  {name} in {origin}: {}, {bytes} bytes", counted(*objects, "object"))
-    }));
-    lines.extend(generations(history).iter().map(show_generation));
     lines.extend(history.left_behind.iter().map(|LeftBehind { generation, first, last }| {
         let txids = show_txids(*first, *last);
         format!("  left behind: {txids}, which `seawall restore --generation {generation}` restores")
     }));
+    lines
+}
+
+/// Where a history is stored, and who has written it.
+fn show_details(history: &History) -> Vec<String> {
+    let levels = history.levels.iter().map(|LevelTotal { origin, level, objects, bytes }| {
+        let name = if level.as_str() == "snapshot" { "snapshots".to_owned() } else { format!("level {level}") };
+        format!("  {name} in {}: {}, {bytes} bytes", show_place(origin), counted(*objects, "object"))
+    });
+    let mut lines = vec!["Stored as:".to_owned()];
+    lines.extend(levels);
+    lines.push("Written by:".to_owned());
+    lines.extend(generations(history).iter().map(show_generation));
     lines
 }
 
@@ -217,13 +231,17 @@ fn show_generation(GenerationView { generation, first, last, holder }: &Generati
 fn show_run(TimedRun { run, from, to }: &TimedRun) -> String {
     let time = |time: &Option<UnixMillis>| time.map_or_else(|| "an unknown time".to_owned(), show_time);
     if run.states == 1 {
-        return format!("  txid {} of {}", run.first, time(to));
+        return format!("  txid {}, from {}", run.first, time(to));
     }
     let which =
         if run.has_every_transaction() { "every transaction".to_owned() } else { format!("{} states", run.states) };
-    format!("  txid {} to {}, {which}, of {} to {}", run.first, run.last, time(from), time(to))
+    format!("  txid {} to {}, {which}, from {} to {}", run.first, run.last, time(from), time(to))
 }
 
 fn show_gap(Gap { first, last }: &Gap) -> String {
-    format!("  lost: {}, {}", show_txids(*first, *last), counted(last.0 - first.0 + 1, "transaction"))
+    format!(
+        "  (not {}: no backup has {})",
+        show_txids(*first, *last),
+        if first == last { "that state" } else { "these states" }
+    )
 }

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io::ErrorKind;
 
 use clap::Args;
-use seawall_host::real::become_program;
+use seawall_host::real::{Inheritance, become_program};
 
 use super::error::CommandError;
 
@@ -15,8 +15,12 @@ const NOT_RUN: u8 = 126;
 
 #[derive(Args)]
 pub(super) struct LaunchArgs {
+    /// The process that has started this one.
+    parent: i32,
     /// The umask it gets.
     umask: u32,
+    /// Its soft limit of open files.
+    open_files: Option<u64>,
     /// The program and its arguments.
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
@@ -24,15 +28,19 @@ pub(super) struct LaunchArgs {
 
 impl LaunchArgs {
     /// The command line of `seawall launch`.
-    pub(super) fn command_line(umask: u32, command: Vec<OsString>) -> Vec<OsString> {
-        let mut line: Vec<OsString> = vec!["launch".into(), umask.to_string().into(), "--".into()];
+    pub(super) fn command_line(inheritance: Inheritance, command: Vec<OsString>) -> Vec<OsString> {
+        let Inheritance { parent, umask, open_files } = inheritance;
+        let mut line: Vec<OsString> = vec!["launch".into(), parent.to_string().into(), umask.to_string().into()];
+        line.extend(open_files.map(|limit| limit.to_string().into()));
+        line.push("--".into());
         line.extend(command);
         line
     }
 
     /// Becomes the application; returns only if that fails.
     pub(super) fn run(self) -> CommandError {
-        let error = become_program(self.umask, &self.command);
+        let inheritance = Inheritance { parent: self.parent, umask: self.umask, open_files: self.open_files };
+        let error = become_program(inheritance, &self.command);
         let code = if error.kind() == ErrorKind::NotFound { NOT_FOUND } else { NOT_RUN };
         let program = self.command.first().cloned().unwrap_or_default();
         CommandError::failure(format!("cannot run {}: {error}", program.display())).with_exit_code(code)

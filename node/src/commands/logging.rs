@@ -23,11 +23,11 @@ const LIBRARIES: &str = "error,openraft::raft=off";
 #[derive(Args)]
 pub(super) struct LoggingArgs {
     /// Log as text, or as JSON with one object per line.
-    #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text)]
+    #[arg(help_heading = "Logging", long, global = true, value_enum, default_value_t = LogFormat::Text)]
     log_format: LogFormat,
     /// What to log: error, warn, info, debug or trace; or a filter that includes libraries, such as
     /// `info,seawall=debug` [default: $RUST_LOG, or info for services and warn for other commands].
-    #[arg(long, global = true, value_name = "LEVEL", value_parser = level_or_filter)]
+    #[arg(help_heading = "Logging", long, global = true, value_name = "LEVEL", value_parser = level_or_filter)]
     log_level: Option<String>,
 }
 
@@ -39,19 +39,22 @@ enum LogFormat {
 
 impl LoggingArgs {
     /// Starts logging. `default` applies if neither the command line nor the environment says what to log. The audit
-    /// log goes to the file `audit`, if there is one, whatever else is logged.
+    /// log goes to the file `audit`, if there is one, whatever else is logged. With `is_plain`, the text
+    /// leaves out the audit log and the names of modules, unless more than `info` is asked for.
     ///
     /// # Errors
     /// That file cannot be written.
-    pub(super) fn install(&self, default: &str, audit: Option<&Path>) -> Result<(), CommandError> {
+    pub(super) fn install(&self, default: &str, audit: Option<&Path>, is_plain: bool) -> Result<(), CommandError> {
         let directives = self.log_level.clone().or_else(|| std::env::var("RUST_LOG").ok());
-        let filter = EnvFilter::builder().parse_lossy(filter(directives.as_deref(), default));
+        let is_plain = is_plain && matches!(self.log_format, LogFormat::Text) && !wants_details(directives.as_deref());
+        let without_audit = if is_plain { format!(",{AUDIT}=off") } else { String::new() };
+        let filter = EnvFilter::builder().parse_lossy(filter(directives.as_deref(), default) + &without_audit);
         // The terminal that standard error belongs to may be gone.
         let logs = fmt::layer().with_writer(io::stderr).log_internal_errors(false);
         let logs: Box<dyn Layer<Registry> + Send + Sync> = match self.log_format {
             LogFormat::Text => {
                 let has_colours = io::stderr().is_terminal();
-                logs.with_ansi(has_colours).with_writer(TextLog { has_colours }).boxed()
+                logs.with_target(!is_plain).with_ansi(has_colours).with_writer(TextLog { has_colours }).boxed()
             }
             LogFormat::Json => logs.json().boxed(),
         };
@@ -83,6 +86,12 @@ fn level_or_filter(text: &str) -> Result<String, String> {
         return Err("use error, warn, info, debug, trace or off, or a filter such as `info,seawall=debug`".to_owned());
     }
     Ok(text.to_owned())
+}
+
+/// Whether what was asked for is `debug`, `trace`, or a filter.
+fn wants_details(asked: Option<&str>) -> bool {
+    let asked = asked.map(str::trim).filter(|asked| !asked.is_empty());
+    asked.is_some_and(|asked| !asked.parse().is_ok_and(|level: LevelFilter| level <= LevelFilter::INFO))
 }
 
 /// The filter for what was asked for, or else for `default`. A mere level is that of Seawall.

@@ -5,7 +5,6 @@ mod agent_health;
 mod agent_view;
 mod alert_args;
 mod alerts;
-mod beside;
 #[cfg(feature = "tls")]
 mod cert;
 mod check;
@@ -20,10 +19,12 @@ mod destination_args;
 mod error;
 mod health;
 mod health_view;
+mod help;
 mod history;
 mod holdings_view;
 mod import;
 mod launch;
+mod local;
 mod logging;
 mod node;
 mod progress;
@@ -48,7 +49,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use seawall_host::{probe, process};
 
 use self::error::CommandError;
@@ -59,7 +60,7 @@ const WORKERS_BESIDE_AN_APPLICATION: usize = 2;
 /// had asked for until that thread asks for more, or ends.
 const IDLE_THREAD: Duration = Duration::from_millis(250);
 
-/// High-availability backup for SQLite: every commit on a majority of nodes, every state restorable.
+/// Backs up SQLite continuously, and restores it as it was at any moment.
 #[derive(Parser)]
 #[command(name = "seawall", version, propagate_version = true)]
 struct Cli {
@@ -71,38 +72,38 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Back up databases continuously: everything that one machine needs, in one process.
+    /// Back up databases continuously, and run the application that uses them.
     Run(run::RunArgs),
     /// Becomes another program: this is how `run` starts the application.
     #[command(hide = true)]
     Launch(launch::LaunchArgs),
-    /// Demonstrate Seawall: an embedded cluster, an application, a killed leader, and verified restores.
+    /// Watch one machine grow to three and lose one, in a temporary directory.
     Demo(demo::DemoArgs),
-    /// Run a replicator node.
+    /// Run a node, which keeps copies and uploads them.
     Node(node::NodeArgs),
     /// Run an agent, which ships the commits to this machine's databases to a cluster.
     Agent(agent::AgentArgs),
-    /// Restore a database from a cluster or a destination.
+    /// Restore a database: its newest state, or an earlier one.
     Restore(restore::RestoreArgs),
-    /// List what can be restored from a cluster or a destination, and what is lost.
+    /// List the states that can be restored.
     History(history::HistoryArgs),
     /// Import a replica of Litestream, with its history.
     Import(import::ImportArgs),
-    /// Make the local agent ship everything committed so far, and wait for a receipt.
+    /// Wait until everything that is committed so far is safe.
     Sync(sync::SyncArgs),
-    /// Verify what a cluster or a destination holds.
+    /// Check that the backups of a database are intact.
     Verify(verify::VerifyArgs),
-    /// Show which objects at destinations have expired and would be deleted.
+    /// Show which backups have expired and will be deleted.
     Retention(retention::RetentionArgs),
     /// Show whether the databases are safe, and if not, what to do.
     Status(status::StatusArgs),
     /// Test whether alerts arrive.
     Alerts(alerts::AlertsArgs),
-    /// Add, replace and remove nodes of a running cluster, and choose its leader.
+    /// Recover after losing most machines; add, replace and remove separate nodes.
     Cluster(cluster::ClusterOperationArgs),
-    /// Check the health of a node or agent.
+    /// Check that Seawall runs and can work, for containers and service managers.
     Health(health::HealthArgs),
-    /// List the databases of a cluster or destination.
+    /// List the databases, or remove one.
     Databases(databases::DatabasesArgs),
     /// Create or renew the certificates of a cluster.
     #[cfg(feature = "tls")]
@@ -119,7 +120,7 @@ enum Command {
 
 /// Runs the command line of this process. Exit codes: 0 success, 1 failure, 2 wrong usage or configuration.
 pub fn main() -> ExitCode {
-    let outcome = match Cli::try_parse().map_err(suggest_command) {
+    let outcome = match parse().map_err(suggest_command) {
         Ok(cli) => run(cli).inspect_err(CommandError::report),
         Err(error) => {
             // Help and versions are no failures.
@@ -134,6 +135,10 @@ pub fn main() -> ExitCode {
         }
         ExitCode::from(error.exit_code())
     })
+}
+
+fn parse() -> Result<Cli, clap::Error> {
+    Cli::from_arg_matches(&help::grouped(Cli::command()).try_get_matches()?)
 }
 
 /// Adds a hint if a command was looked for below another one, such as `seawall cluster status`.
@@ -181,7 +186,7 @@ fn run(cli: Cli) -> Result<ExitCode, CommandError> {
         Command::Node(args) => args.audit_log(),
         _ => None,
     };
-    cli.logging.install(default, audit)?;
+    cli.logging.install(default, audit, !matches!(cli.command, Command::Node(_) | Command::Agent(_)))?;
     seawall_host::real::install();
     if let Some(defects) = probe::defects() {
         tracing::warn!("{defects}");
@@ -221,8 +226,9 @@ fn run(cli: Cli) -> Result<ExitCode, CommandError> {
         };
         done.map(|()| ExitCode::SUCCESS)
     });
-    // A blocking call that hangs, for example on a dead disk, must not keep the program from ending.
-    runtime.shutdown_background();
+    // The runtime ends with the process. Dropping it would wait for blocking calls, which hang on a dead disk. And
+    // `shutdown_background` detaches threads while they exit, which can crash in glibc (its bug 19951).
+    std::mem::forget(runtime);
     outcome
 }
 

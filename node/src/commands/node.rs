@@ -65,12 +65,13 @@ fn fit_connections(config: &mut NodeConfig) {
 }
 
 /// Starts the node of this process. `config` was read from `file`. On a single machine, it sets damaged data aside, and
-/// starts with an empty data directory.
+/// starts with an empty data directory. `socket` is [`NodeParts::socket`].
 pub(super) async fn start(
     mut config: NodeConfig,
     file: &Path,
     sizes: NodeSizes,
     is_single_machine: bool,
+    socket: Option<PathBuf>,
 ) -> Result<Node, CommandError> {
     let metrics = Metrics::install().map_err(|error| CommandError::failure(error.to_string()))?;
     fit_connections(&mut config);
@@ -81,7 +82,7 @@ pub(super) async fn start(
         let marked = used_destinations::mark(&config, &parts.destinations).await;
         marked.map_err(|error| CommandError::failure(format!("cannot use the data directory: {error}")))?;
         (parts.metrics, parts.pages) = (Some(metrics.clone()), Some(pages(&config, file)));
-        (parts.sizes, parts.is_single_machine) = (sizes.clone(), is_single_machine);
+        (parts.sizes, parts.is_single_machine, parts.socket) = (sizes.clone(), is_single_machine, socket.clone());
         let error = match Node::start(config.clone(), parts).await {
             Ok(node) => return Ok(node),
             Err(error) => error,
@@ -111,13 +112,16 @@ impl NodeArgs {
         // of a container unless it does.
         let hang_ups = process::hang_ups();
         let mut termination = pin!(process::termination());
-        let node =
-            match select(pin!(start(config.clone(), &self.config, NodeSizes::default(), false)), termination.as_mut())
-                .await
-            {
-                Either::Left((node, _)) => node?,
-                Either::Right(((), _)) => return Ok(()),
-            };
+        let node = match select(
+            pin!(start(config.clone(), &self.config, NodeSizes::default(), false, None)),
+            termination.as_mut(),
+        )
+        .await
+        {
+            Either::Left((node, _)) => node?,
+            Either::Right(((), _)) => return Ok(()),
+        };
+        tracing::info!(id = config.id, address = %node.address(), "started");
         let (access, quotas) = (Arc::clone(node.access()), Arc::clone(node.quotas()));
         let _tokens = task::spawn_owned(keep_tokens(self.config.clone(), config.clone(), access, quotas));
         let mut settings = LiveSettings::start(&node, config);

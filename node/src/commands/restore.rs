@@ -20,7 +20,7 @@ use super::source_args::SourceArgs;
 use super::{print, print_json};
 use crate::config::Time;
 
-/// Restore a database, or all of them, from a cluster or a destination.
+/// Restore a database, or all of them: the newest state, or an earlier one.
 ///
 /// The file only appears once it is complete, and its checksum proves that it equals the source at exactly one txid.
 #[derive(Args)]

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use futures::future::{Either, join_all, select};
 use futures::{StreamExt, stream};
-use seawall_host::{disk, process, task, time};
+use seawall_host::{process, task, time};
 use seawall_proto::database_name::DatabaseName;
-use seawall_server::restore::{Outcome, Progress, RestoreOptions, restore};
+use seawall_server::restore::{Outcome, Progress, RestoreOptions, create_directories_above, restore};
 
 use super::cluster_call::backups_of;
 use super::error::CommandError;
@@ -191,9 +191,8 @@ async fn restore_one(
     progress: &TerminalProgress,
 ) -> Result<Outcome, String> {
     if !options.dry_run {
-        let directory = file.parent().unwrap_or(file);
-        refuse_links(&options.output, directory).await?;
-        disk::create_directories(directory).await.map_err(|error| error.to_string())?;
+        refuse_links(&options.output, file.parent().unwrap_or(file)).await?;
+        create_directories_above(file).await.map_err(|error| error.to_string())?;
     }
     let options = RestoreOptions { output: file.to_owned(), ..options.clone() };
     let part = PartOfProgress::new(progress, database.as_str());

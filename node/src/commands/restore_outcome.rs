@@ -2,11 +2,13 @@
 
 use std::path::Path;
 
+use indicatif::BinaryBytes;
 use schemars::JsonSchema;
 use seawall_server::restore::{Estimate, Outcome, PlannedObject, Restored, show_time};
 use serde::Serialize;
 
 use super::counted;
+use super::restore_sources::show_place;
 
 /// An outcome, as printed.
 #[derive(Serialize, JsonSchema)]
@@ -108,12 +110,12 @@ impl OutcomeView {
 pub(super) fn show(database: &str, output: &Path, outcome: &Outcome) -> Vec<String> {
     match outcome {
         Outcome::Restored(Restored { position, time, size, sources, duration, .. }) => vec![format!(
-            "{database} restored to {}: txid {} checksum {} of {}, {size} bytes from {} in {:.1} s",
+            "{database} restored to {}: txid {} from {} ({}, read from {} in {:.1} s)",
             output.display(),
             position.txid,
-            position.checksum,
             show_time(*time),
-            sources.join(", "),
+            BinaryBytes(*size),
+            sources.iter().map(|source| show_place(source)).collect::<Vec<_>>().join(" and "),
             duration.as_secs_f64(),
         )],
         Outcome::Planned { txid, objects, estimate } => {
@@ -122,7 +124,13 @@ pub(super) fn show(database: &str, output: &Path, outcome: &Outcome) -> Vec<Stri
             let head = format!("{database} txid {txid}: {count}, {bytes} bytes");
             let lines = objects.iter().map(|planned| {
                 let object = &planned.object;
-                format!("  {} from {} up to txid {}, {} bytes", object.name, object.origin, planned.until, object.size)
+                format!(
+                    "  {} from {} up to txid {}, {} bytes",
+                    object.name,
+                    show_place(&object.origin),
+                    planned.until,
+                    object.size
+                )
             });
             let tail = estimate.map(|Estimate { sampled, bytes_per_second, duration, .. }| {
                 let (seconds, rate) = (duration.as_secs_f64(), bytes_per_second as f64 / 1e6);

@@ -10,7 +10,8 @@ use clap::Args;
 use futures::future::{Either, select};
 use seawall_agent::{BackupAccess, ClaimOptions, Placement};
 use seawall_destination::Identities;
-use seawall_host::real::Application;
+use seawall_host::real::{Application, Inheritance};
+use seawall_host::task::spawn_owned;
 use seawall_host::{disk, process};
 use seawall_server::node::{Node, NodeSizes};
 use seawall_server::security::check_node;
@@ -25,11 +26,11 @@ use super::error::CommandError;
 use super::launch::LaunchArgs;
 use super::node;
 use super::progress::TerminalProgress;
-use crate::config::{JoinError, Machines, NodeConfig, OnTakeover, RunConfig, fixed, process_environment};
+use crate::config::{JoinError, Machines, NODE_SOCKET, NodeConfig, OnTakeover, RunConfig, fixed, process_environment};
 use crate::live_settings::LiveSettings;
 use crate::location::open_destinations;
 use crate::reload::reload_during;
-use crate::run::{Files, StartUp};
+use crate::run::{Files, OWN_DATA, StartUp, explained, refuse_renamed_files, warn_when_outgrown};
 
 /// The default configuration file.
 pub(super) const DEFAULT_CONFIG: &str = "seawall.yml";
@@ -69,7 +70,18 @@ pub(super) struct RunArgs {
 }
 
 impl RunArgs {
+    /// The SQLite file, if the command line names one.
+    pub(super) fn database_file(&self) -> Option<&Path> {
+        self.database.first().map(Path::new)
+    }
+
+    /// The configuration file, if the command line names one.
+    pub(super) fn config_file(&self) -> Option<&Path> {
+        self.config.as_deref()
+    }
+
     pub(super) async fn run(self, umask: u32) -> Result<ExitCode, CommandError> {
+        let inheritance = Inheritance::new(umask);
         let names_nothing = self.config.is_none() && self.database.is_empty();
         let (file, given) = (self.config.unwrap_or_else(|| DEFAULT_CONFIG.into()), self.database);
         if names_nothing && !disk::exists(&file).await.unwrap_or(true) {
@@ -114,6 +126,8 @@ impl RunArgs {
             Either::Left((started, _)) => started?,
             Either::Right(((), _)) => return Ok(ExitCode::SUCCESS),
         };
+        // With other machines, a new disk gets its copy from them.
+        let space_watch = config.machines.is_none().then(|| spawn_owned(warn_when_outgrown(node.replica().clone())));
         let mut settings = LiveSettings::start(&node, config.node.clone());
         let reload = async || {
             let new = load().await?;
@@ -130,11 +144,11 @@ impl RunArgs {
                 select(termination, pin!(must_yield)).await;
                 Ok(ExitCode::SUCCESS)
             } else {
-                run_application(umask, command, must_yield).await
+                run_application(inheritance, command, must_yield).await
             }
         };
         let outcome = reload_during(work, &hang_ups, reload).await;
-        drop(settings);
+        drop((settings, space_watch));
         let stopped = stop(node, agent).await;
         match outcome {
             Ok(code) if code == ExitCode::SUCCESS => stopped.map(|()| code),
@@ -190,6 +204,8 @@ async fn start(
     has_application: bool,
     identities: Option<Identities>,
 ) -> Result<(Node, RunningAgent), CommandError> {
+    let destinations: Vec<&str> = config.node.destinations.iter().map(|it| it.name.as_str()).collect();
+    tracing::info!(version = %env!("CARGO_PKG_VERSION"), destinations = %destinations.join(","), "Seawall is starting");
     tell_ignored(config);
     if config.node.destinations.is_empty() {
         tracing::warn!("no destination is configured: commits are only on this machine's disk, and are lost with it");
@@ -202,8 +218,21 @@ async fn start(
     }
     // Nobody else has the data of a single machine, but the database files and the destinations are enough to go on.
     let is_alone = config.machines.is_none();
-    let node = node::start(config.node.clone(), file, NodeSizes::small(), is_alone).await?;
-    match start_agent(config, &node, claims, has_application, identities).await {
+    // The node of a single machine listens there anyway.
+    let socket = (!is_alone).then(|| config.agent.socket.with_file_name(NODE_SOCKET));
+    let starting = Box::pin(node::start(config.node.clone(), file, NodeSizes::small(), is_alone, socket));
+    let node = if has_application { explained(OWN_DATA, starting).await } else { starting.await }?;
+    let members = node.replica().member_addresses();
+    if is_alone && members.len() > 1 {
+        node.shutdown(node::DRAIN_TIMEOUT).await;
+        return Err(CommandError::usage(format!(
+            "{}: `machines` is missing, but this machine is one of {}: put the list back. To go on alone, list only this \
+             machine on all of them, and restart them. `machines` can go once `seawall status` shows no others",
+            file.display(),
+            members.join(", ")
+        )));
+    }
+    match start_agent(config, file, &node, claims, has_application, identities).await {
         Ok(agent) => Ok((node, agent)),
         Err(error) => {
             // A refusal advises a restore, which finds only the destinations once this node has stopped.
@@ -220,6 +249,7 @@ async fn start(
 /// Starts the agent. If it `has_application`, the databases are ready for that afterwards.
 async fn start_agent(
     config: &RunConfig,
+    file: &Path,
     node: &Node,
     claims: ClaimOptions,
     has_application: bool,
@@ -227,19 +257,25 @@ async fn start_agent(
 ) -> Result<RunningAgent, CommandError> {
     let files = if has_application {
         // Boxed: the compiler gives up on futures that are nested this deeply.
-        Box::pin(prepare_files(config, node, claims.is_forced, identities)).await?
+        Box::pin(prepare_files(config, file, node, claims.is_forced, identities)).await?
     } else {
+        Box::pin(refuse_renamed_files(node, &config.agent)).await?;
         Files::default()
     };
+    files.check_space(node, &config.node.data_dir).await;
     let placement = if config.machines.is_none() { Placement::SingleMachine } else { Placement::AmongMachines };
     let claims = ClaimOptions { restored: files.restored.clone(), ..claims };
-    let agent = RunningAgent::start(config.agent.clone(), claims, placement).await?;
+    let mut agent = config.agent.clone();
+    // Without an application, nothing says when the files have to be complete again.
+    agent.keep_open &= has_application;
+    let agent = RunningAgent::start(agent, claims, placement).await?;
     files.wait_for_claims(agent.databases()).await?;
     Ok(agent)
 }
 
 async fn prepare_files(
     config: &RunConfig,
+    config_file: &Path,
     node: &Node,
     take_over: bool,
     identities: Option<Identities>,
@@ -251,6 +287,7 @@ async fn prepare_files(
         agent: &config.agent,
         channel: client.options(),
         destinations: destinations.map_err(|error| CommandError::failure(error.to_string()))?,
+        config_file,
         has_other_machines: config.machines.is_some(),
         take_over,
         progress: &progress,
@@ -271,12 +308,12 @@ async fn must_yield(node: &Node, on_takeover: OnTakeover) {
 
 /// Runs `command` until it ends. It gets a SIGTERM when `stop` completes.
 async fn run_application(
-    umask: u32,
+    inheritance: Inheritance,
     command: Vec<OsString>,
     stop: impl Future<Output = ()>,
 ) -> Result<ExitCode, CommandError> {
     let failure = |error: std::io::Error| CommandError::failure(format!("cannot run the application: {error}"));
-    let application = Application::start(LaunchArgs::command_line(umask, command)).await.map_err(failure)?;
+    let application = Application::start(LaunchArgs::command_line(inheritance, command)).await.map_err(failure)?;
     let code = application.ended(stop).await.map_err(failure)?;
     tracing::info!(code, "the application exited");
     Ok(ExitCode::from(code))

@@ -1,6 +1,5 @@
 //! The arguments that say where the backups of databases are.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
@@ -11,7 +10,8 @@ use seawall_server::restore::{InvalidSource, LocationUrl, RestoreSource, SourceU
 use super::client_args::ClientArgs;
 use super::destination_args::DestinationArgs;
 use super::error::CommandError;
-use super::restore_sources::{configured, configured_destination, open_location};
+use super::local::{LocalArgs, Part, not_found};
+use super::restore_sources::{WITHOUT_SEAWALL, configured, configured_destination, open_location};
 use crate::location::{BackupLocation, source_of};
 
 /// How long to look for other databases where the given one has no backup.
@@ -22,23 +22,23 @@ const NAMED: usize = 10;
 /// Where the backups of one database are.
 #[derive(Args)]
 pub(super) struct SourceArgs {
-    /// Accept the data of a node without a leader; the newest commits may be missing.
+    /// The name of a database of the Seawall on this machine [default: its only one]. Or the URL of a backup, which ends
+    /// with the database's name: file:///backups/app.db, s3://bucket/app.db (it may have ?endpoint=…&region=…), or
+    /// seawall://HOST:PORT,…/app.db. With several URLs, the newest state that any of them has is read from the first
+    /// that can serve it.
+    #[arg(value_name = "SOURCE")]
+    sources: Vec<String>,
+    #[command(flatten)]
+    local: LocalArgs,
+    /// The name of the database, if SOURCE does not give it.
+    #[arg(long, value_name = "NAME")]
+    database: Option<DatabaseName>,
+    /// Only read the configured destination with this name.
+    #[arg(long, value_name = "NAME")]
+    destination: Option<String>,
+    /// Accept the data of a machine without a majority; the newest commits may be missing.
     #[arg(long)]
     allow_stale: bool,
-    /// Include the cluster and all destinations of this seawall.yml or node.yml, with its credentials.
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// The name of the database, with --config.
-    #[arg(long, value_name = "NAME", requires = "config")]
-    database: Option<DatabaseName>,
-    /// With --config: only the destination with this name, without the cluster and the other destinations.
-    #[arg(long, value_name = "NAME", requires = "config")]
-    destination: Option<String>,
-    /// seawall://HOST:PORT,…/DATABASE, or the URL of a destination followed by the database (file:///backups/app,
-    /// s3://bucket/prefix/app; an s3:// URL may have ?endpoint=…&region=…). With several sources, the newest state that
-    /// any of them has is read from the first that can serve it.
-    #[arg(value_name = "SOURCE", required_unless_present = "config")]
-    sources: Vec<String>,
     #[command(flatten)]
     client: ClientArgs,
     #[command(flatten)]
@@ -49,22 +49,28 @@ impl SourceArgs {
     /// Opens them as one source. This does not connect yet.
     pub(super) async fn open(&self) -> Result<(DatabaseName, Box<dyn RestoreSource>), CommandError> {
         let mut wanted = self.database.clone();
-        if self.config.is_some() && wanted.is_none() {
-            return Err(CommandError::usage("--config also needs --database"));
-        }
         let mut urls = Vec::new();
         for text in &self.sources {
-            let SourceUrl { location, database } = text.parse().map_err(|error| self.invalid(text, &error))?;
+            let database = match text.parse::<DatabaseName>() {
+                Ok(name) if !text.contains("://") => name,
+                _ => {
+                    let SourceUrl { location, database } = text.parse().map_err(|error| self.invalid(text, &error))?;
+                    urls.push(location);
+                    database
+                }
+            };
             let first = wanted.get_or_insert_with(|| database.clone());
             if *first != database {
                 let problem =
                     format!("the sources name two databases, `{first}` and `{database}`: restore one at a time");
                 return Err(CommandError::usage(problem));
             }
-            urls.push(location);
         }
-        let database = wanted.ok_or_else(|| CommandError::usage("a SOURCE is needed, or --config with --database"))?;
         let locations = self.open_all(&urls).await?;
+        let database = match wanted {
+            Some(database) => database,
+            None => only_database(&locations).await?,
+        };
         Ok((database.clone(), source_of(&locations, &database)))
     }
 
@@ -89,11 +95,12 @@ impl SourceArgs {
         for url in urls {
             locations.push(open_location(url, self.allow_stale, &self.client, &self.destinations).await?);
         }
-        if let Some(file) = &self.config {
+        if urls.is_empty() || self.local.is_given() || self.destination.is_some() {
+            let local = self.local.find(Part::Node).await?.ok_or_else(|| not_found(WITHOUT_SEAWALL))?;
             let identities = self.destinations.identities().await?;
             locations.extend(match &self.destination {
-                Some(name) => configured_destination(file, name, identities).await?,
-                None => configured(file, self.allow_stale, &self.client, identities).await?,
+                Some(name) => configured_destination(&local, name, identities).await?,
+                None => configured(&local, self.allow_stale, &self.client, identities).await?,
             });
         }
         Ok(locations)
@@ -101,7 +108,7 @@ impl SourceArgs {
 
     /// What to do if the sources have no backup of the database: their URLs may lack the name of a database.
     pub(super) async fn advice(&self) -> String {
-        let mut advice = "check its name".to_owned();
+        let mut advice = "check its name: `seawall databases` lists what is there".to_owned();
         for text in &self.sources {
             let Ok(url @ LocationUrl::Destination(_)) = text.parse() else { continue };
             let opened = open_location(&url, self.allow_stale, &self.client, &self.destinations).await;
@@ -124,6 +131,27 @@ impl SourceArgs {
         }
         advice
     }
+}
+
+/// The only database of the first of these places that has any.
+async fn only_database(locations: &[BackupLocation]) -> Result<DatabaseName, CommandError> {
+    let mut failures = Vec::new();
+    for location in locations {
+        match location.restorable().await.as_deref() {
+            Ok([]) => {}
+            Ok([only]) => return Ok(only.clone()),
+            Ok(several) => {
+                let names: Vec<&str> = several.iter().take(NAMED).map(DatabaseName::as_str).collect();
+                let (names, more) = (names.join(", "), if several.len() > NAMED { " …" } else { "" });
+                return Err(CommandError::usage(format!("there are several databases, name one: {names}{more}")));
+            }
+            Err(error) => failures.push(error.to_string()),
+        }
+    }
+    if failures.is_empty() {
+        return Err(CommandError::failure("no database has been backed up yet: `seawall status` says why"));
+    }
+    Err(CommandError::failure(failures.join("; ")))
 }
 
 /// The URL of the database `name` at the destination `url`.

@@ -1,5 +1,7 @@
 //! `seawall status`.
 
+mod text;
+
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::process::ExitCode;
@@ -11,12 +13,13 @@ use seawall_host::time::{self, Instant};
 use seawall_proto::v1::{GetStatusResponse, MembershipReport};
 use serde::Serialize;
 
+use self::text::show;
 use super::cluster::MembershipClient;
-use super::cluster_call::{ClusterArgs, DatabaseView, NodeView, database_rows, table};
+use super::cluster_call::{ClusterArgs, DatabaseView, NodeView};
 use super::error::{CommandError, NOT_SAFE};
 use super::health_view::SafetyView;
 use super::holdings_view::HoldingsView;
-use super::quota_view::{QuotaView, quota_rows};
+use super::quota_view::QuotaView;
 use super::{print, print_json};
 
 /// How long to wait for the leader's details.
@@ -28,13 +31,13 @@ const CLEAR: &str = "\x1b[2J\x1b[H";
 
 /// Show whether the databases are safe, and if not, what to do.
 ///
-/// Databases, destinations and nodes follow. Exits with 0 if all is safe, and with 3 if anything needs attention.
+/// Databases, destinations and machines follow. Exits with 0 if all is safe, and with 3 if anything needs attention.
 #[derive(Args)]
 pub(super) struct StatusArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Also show what each node lacks, how many may fail, and what adding or removing one would do. With tokens, this
-    /// needs `admin`.
+    /// Also show the inner workings: generations, checksums, which machine leads, what each one lacks, and how many may
+    /// fail. With tokens, this needs `admin`.
     #[arg(long)]
     details: bool,
     /// Refresh every two seconds, until you stop it.
@@ -98,7 +101,7 @@ impl StatusArgs {
         if self.json {
             print_json(&status)?
         } else {
-            show(&status).iter().try_for_each(|line| print(line))?
+            show(&status, self.details).iter().try_for_each(|line| print(line))?
         }
         Ok(if status.safety.is_green() { ExitCode::SUCCESS } else { NOT_SAFE.into() })
     }
@@ -117,116 +120,13 @@ impl StatusArgs {
     async fn watch(&self, client: &mut MembershipClient) -> Result<Infallible, CommandError> {
         loop {
             let lines = match self.ask(client).await {
-                Ok(status) => show(&status),
+                Ok(status) => show(&status, self.details),
                 Err(error) => vec![error.to_string()],
             };
             print(&format!("{CLEAR}{}", lines.join("\n")))?;
             time::sleep(WATCH_EVERY).await;
         }
     }
-}
-
-fn row(cells: &[&dyn ToString]) -> Vec<String> {
-    cells.iter().map(|cell| cell.to_string()).collect()
-}
-
-/// The status for people.
-fn show(status: &StatusView) -> Vec<String> {
-    let mut lines = status.safety.lines();
-    lines.extend(status.warnings.iter().map(|warning| format!("WARNING: {warning}")));
-    lines.push(String::new());
-    lines.extend(table(&database_rows(&status.databases)));
-    for database in &status.databases {
-        let removal = database.removal.iter();
-        lines.extend(
-            removal.map(|time| format!("{} will be removed at {time}, unless it is shipped again", database.name)),
-        );
-    }
-    let mut destinations = vec![row(&[
-        &"DATABASE",
-        &"DESTINATION",
-        &"STATE",
-        &"WATERMARK",
-        &"BEHIND",
-        &"BACKLOG",
-        &"LAST SUCCESS",
-        &"LAST ERROR",
-    ])];
-    for database in &status.databases {
-        destinations.extend(database.destinations.iter().map(|destination| {
-            let behind = format!("{} ({:.1} s)", destination.lag_txids, destination.lag_seconds);
-            let error = destination.last_error.as_deref().unwrap_or("-");
-            let (name, state, watermark) = (&destination.name, &destination.state, &destination.watermark);
-            let backlog = indicatif::BinaryBytes(destination.backlog_bytes);
-            let success = destination.last_success.as_deref().unwrap_or("-");
-            row(&[&database.name, name, state, watermark, &behind, &backlog, &success, &error])
-        }));
-    }
-    if destinations.len() > 1 {
-        lines.push(String::new());
-        lines.extend(table(&destinations));
-    }
-    if !status.quotas.is_empty() {
-        lines.push(String::new());
-        lines.extend(table(&quota_rows(&status.quotas)));
-    }
-    let verifications = verification_rows(status);
-    if verifications.len() > 1 {
-        lines.push(String::new());
-        lines.extend(table(&verifications));
-    }
-    let leader = status.leader.map_or_else(|| "none".to_owned(), |leader| format!("node {leader}"));
-    lines.extend([String::new(), format!("cluster {}, leader {leader}", status.cluster)]);
-    lines.extend(table(&node_rows(status)));
-    if !status.outlook.is_empty() {
-        lines.push(String::new());
-        lines.extend(status.outlook.iter().cloned());
-    }
-    lines
-}
-
-/// The rows of the nodes.
-fn node_rows(status: &StatusView) -> Vec<Vec<String>> {
-    let has_details = !status.outlook.is_empty();
-    let mut heading = row(&[&"NODE", &"ADDRESS", &"ROLE", &"TERM", &"APPLIED", &"DISK FREE", &"VERSION"]);
-    if has_details {
-        heading.extend(HoldingsView::HEADINGS.map(str::to_owned));
-    }
-    let rows = status.nodes.iter().map(|node| {
-        let free =
-            if node.reachable { indicatif::BinaryBytes(node.disk_free_bytes).to_string() } else { "-".to_owned() };
-        let version = node.version.as_deref().unwrap_or("-");
-        let mut cells = row(&[&node.id, &node.address, &node.role, &node.term, &node.applied, &free, &version]);
-        if has_details {
-            cells.extend(HoldingsView::cells(node.holdings.as_ref()));
-        }
-        cells
-    });
-    std::iter::once(heading).chain(rows).collect()
-}
-
-/// The rows of what verifications found.
-fn verification_rows(status: &StatusView) -> Vec<Vec<String>> {
-    let mut rows = vec![row(&[
-        &"DATABASE",
-        &"DESTINATION",
-        &"VERIFIED",
-        &"TXID",
-        &"HEALED",
-        &"DAMAGED",
-        &"LOST TXIDS",
-        &"RESULT",
-    ])];
-    for database in &status.databases {
-        for destination in &database.destinations {
-            let Some(found) = &destination.verification else { continue };
-            let txid = found.txid.map_or_else(|| "-".to_owned(), |txid| txid.to_string());
-            let (healed, damaged, lost) = (&found.healed_objects, &found.damaged_objects, &found.lost_transactions);
-            let result = found.problem.as_deref().unwrap_or("ok");
-            rows.push(row(&[&database.name, &destination.name, &found.time, &txid, healed, damaged, lost, &result]));
-        }
-    }
-    rows
 }
 
 #[cfg(test)]
@@ -364,7 +264,7 @@ mod tests {
         let silent = NodeStatus { id: 2, role: "unreachable".to_owned(), ..NodeStatus::default() };
         status.nodes.push(silent.into());
         let status = status.with_details(report);
-        let text = show(&status).join("\n");
+        let text = show(&status, true).join("\n");
         for part in [
             "\nWARNING: node 2 is not listed\n",
             "  DATABASES  LACKS\n",
@@ -386,7 +286,7 @@ mod tests {
     #[test]
     fn text_shows_problems_and_lags() {
         let mut status = status();
-        let text = show(&status).join("\n");
+        let text = show(&status, true).join("\n");
         assert!(text.starts_with("PROBLEM: Not safe since 2023-11-14T22:13:20.123Z: verification found"), "{text}");
         assert!(text.find("\nDATABASE ") < text.find("\ncluster prod, leader node 1\nNODE "), "{text}");
         assert!(
@@ -399,6 +299,25 @@ mod tests {
             "app       local        2023-11-14T22:13:20.123Z  7     3       1        0           an object is damaged";
         assert!(text.contains(verified), "{text}");
         status.databases[0].destinations[0].verification = None;
-        assert!(!show(&status).join("\n").contains("VERIFIED"));
+        assert!(!show(&status, true).join("\n").contains("VERIFIED"));
+    }
+
+    #[test]
+    fn machines_are_shown_by_address_and_without_the_terms_of_raft() {
+        let mut status = status();
+        status.nodes[0].id = seawall_proto::node_name::machine_id("127.0.0.1:7400");
+        let expected = [
+            "",
+            "DATABASE  TXID  NEWEST COMMIT             WRITER",
+            "app       9     2023-11-14T22:13:20.123Z  web1",
+            "",
+            "DATABASE  DESTINATION  STATE    TXID  BEHIND     VERIFIED",
+            "app       local        healthy  8     1 (0.2 s)  found a problem",
+            "",
+            "cluster of 1 machine",
+            "MACHINE    STATE  DISK FREE  VERSION",
+            "127.0.0.1  up     1.00 GiB   0.1.0",
+        ];
+        assert_eq!(show(&status, false)[1..], expected);
     }
 }

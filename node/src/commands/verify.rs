@@ -11,8 +11,8 @@ use super::progress::TerminalProgress;
 use super::source_args::SourceArgs;
 use super::{counted, print, print_json};
 
-/// Verify what a cluster or a destination holds, without restoring it: the end of every object, or with --deep every
-/// page of every state.
+/// Check the backups of a database, without restoring it: the end of every object, or with --deep every
+/// page of every state. Through a running Seawall, it always reads everything.
 ///
 /// Exits with 1 if an object is damaged, contradicts another or cannot be read, or if the newest state cannot be
 /// rebuilt. History that was lost before is shown, but is not a failure.
@@ -36,7 +36,9 @@ impl VerifyArgs {
     pub(super) async fn run(self) -> Result<(), CommandError> {
         let (database, source) = self.source.open().await?;
         let progress = TerminalProgress::new();
-        let report = verify(source.as_ref(), self.deep, self.parallelism.into(), &progress).await;
+        // A node only returns whole objects, and checking nothing must not pass for a verification.
+        let deep = self.deep || source.describe().split(" and ").all(|place| place.starts_with("seawall://"));
+        let report = verify(source.as_ref(), deep, self.parallelism.into(), &progress).await;
         progress.end();
         let report = match report {
             Ok(report) => report,
@@ -48,9 +50,9 @@ impl VerifyArgs {
         };
         report.history.warnings.iter().for_each(|warning| eprintln!("seawall: {warning}"));
         if self.json {
-            print_json(&ReportView::new(database.as_str(), self.deep, &report))?;
+            print_json(&ReportView::new(database.as_str(), deep, &report))?;
         } else {
-            let lines = show(database.as_str(), source.describe(), self.deep, &report);
+            let lines = show(database.as_str(), source.describe(), deep, &report);
             lines.iter().try_for_each(|line| print(line))?;
         }
         if report.is_sound() {
@@ -124,10 +126,11 @@ fn show(database: &str, source: &str, deep: bool, report: &Report) -> Vec<String
     lines.extend(report.unproven.iter().map(|finding| found("not proven", finding)));
     let Report { objects, bytes, states, .. } = report;
     let (objects, states) = (counted(*objects, "object"), counted(*states, "state"));
+    let verdict = if report.is_sound() { "No damage found" } else { "Not sound" };
     lines.push(if deep {
-        format!("read {objects}, {bytes} bytes; proved {states}")
+        format!("{verdict}: read {objects}, {bytes} bytes; proved {states}")
     } else {
-        format!("checked the ends of {objects}; --deep reads all of them")
+        format!("{verdict}: checked the ends of {objects}; --deep reads all of them")
     });
     lines
 }

@@ -34,6 +34,10 @@ pub struct AgentConfig {
     pub http: Option<Address>,
     /// The size up to which a database's WAL grows to keep each transaction, in bytes.
     pub wal_limit: u64,
+    /// Whether it turns WAL mode on.
+    pub turn_on_wal: bool,
+    /// Whether it may keep databases open. Only with an application of `seawall run`.
+    pub keep_open: bool,
     /// The databases that it captures.
     pub databases: Vec<DatabaseConfig>,
     /// The directories that it searches for more databases.
@@ -86,8 +90,14 @@ impl AgentConfig {
         let http = parse_http(&document, raw.http.as_deref(), raw.http_insecure.as_deref(), client.insecure)?;
         let wal_limit = bytes(&document, "wal-limit", raw.wal_limit.as_deref(), MIN_WAL_LIMIT)?;
         let wal_limit = wal_limit.unwrap_or(AgentSizes::default().wal_bytes);
-        Ok(Self { cluster, socket, http, wal_limit, databases, searches, client })
+        let turn_on_wal = unless_disabled(&document, "turn-on-wal", raw.turn_on_wal.as_deref())?;
+        Ok(Self { cluster, socket, http, wal_limit, turn_on_wal, keep_open: false, databases, searches, client })
     }
+}
+
+/// The value of a `key` that is `true` by default.
+pub(super) fn unless_disabled(document: &Document<'_>, key: &str, raw: Option<&Raw>) -> Result<bool, ConfigError> {
+    raw.map_or(Ok(true), |raw| document.value(key, raw))
 }
 
 /// Where metrics and health are served. They need no credentials, so by default only this machine can read them.
@@ -119,8 +129,7 @@ pub(super) fn parse_http(
 
 // ---- the format of the file
 
-/// SIGHUP reloads `dbs`, `tls` and the token. Databases that are missing, locked or not in WAL mode are logged and
-/// retried.
+/// SIGHUP reloads `dbs`, `tls` and the token. Databases that are missing or locked are logged and retried.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct RawAgentFile {
@@ -144,8 +153,12 @@ pub(super) struct RawAgentFile {
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = show(AgentSizes::default().wal_bytes)))]
     wal_limit: Option<Written<Size>>,
+    /// `false`: Seawall never turns WAL mode on. A database is not backed up until the application has done so.
+    #[serde(default, deserialize_with = "present")]
+    #[schemars(extend("default" = true))]
+    turn_on_wal: Option<Written<bool>>,
     /// PEM files with the agent's certificate, its private key, the CA certificates that it trusts and, optionally,
-    /// their revocation list; see docs/security.md. Default: none (loopback addresses only).
+    /// their revocation list; see docs/nodes/certificates.md. Default: none (loopback addresses only).
     #[serde(default, deserialize_with = "present")]
     tls: Option<RawTls>,
     /// The token itself, such as `${SEAWALL_TOKEN}`. Default: none; with `tls`, required without `token-file`.

@@ -34,10 +34,16 @@ pub async fn load_cluster(file: &Path, environment: Environment<'_>) -> Result<C
         let RunConfig { node, agent, machines, .. } = RunConfig::of_text(file, &text, environment)?;
         return Ok(ClusterConfig { nodes: agent.cluster, client: agent.client, node, machines });
     }
-    let node = parse_node(file, &text, environment)?;
-    // Whoever has the node's certificate may read everything that the node holds.
-    let security = node.security.tls.clone().map(|tls| ClientSecurity { tls, token: None });
-    let client = ClientConfig { cluster: Vec::new(), insecure: node.security.insecure, security };
-    let nodes = node.members.iter().map(|member| member.address.clone()).collect();
-    Ok(ClusterConfig { nodes, client, node, machines: None })
+    Ok(ClusterConfig::of_node(parse_node(file, &text, environment)?))
+}
+
+impl ClusterConfig {
+    /// The cluster of a separate node.
+    pub fn of_node(node: NodeConfig) -> Self {
+        // Whoever has the node's certificate may read everything that the node holds.
+        let security = node.security.tls.clone().map(|tls| ClientSecurity { tls, token: None });
+        let client = ClientConfig { cluster: Vec::new(), insecure: node.security.insecure, security };
+        let nodes = node.members.iter().map(|member| member.address.clone()).collect();
+        Self { nodes, client, node, machines: None }
+    }
 }

@@ -58,17 +58,21 @@ pub fn of_run(old: &RunConfig, new: &RunConfig) -> Vec<&'static str> {
         ("on-takeover", *on_takeover != old.on_takeover),
         ("disk", node.disk != old.node.disk),
         ("wal-limit", agent.wal_limit != old.agent.wal_limit),
+        ("turn-on-wal", agent.turn_on_wal != old.agent.turn_on_wal),
+        ("keep-open", agent.keep_open != old.agent.keep_open),
     ])
 }
 
 /// Those that differ between two versions of an `agent.yml`.
 pub fn of_agent(old: &AgentConfig, new: &AgentConfig) -> Vec<&'static str> {
-    let AgentConfig { cluster, socket, http, wal_limit, databases: _, searches: _, client } = new;
+    let AgentConfig { cluster, socket, http, wal_limit, turn_on_wal, keep_open: _, databases: _, searches: _, client } =
+        new;
     changed([
         ("cluster", *cluster != old.cluster),
         ("socket", *socket != old.socket),
         ("http", *http != old.http),
         ("wal-limit", *wal_limit != old.wal_limit),
+        ("turn-on-wal", *turn_on_wal != old.turn_on_wal),
         ("tls", client.security.is_some() != old.client.security.is_some()),
         ("insecure", client.insecure != old.client.insecure),
     ])

@@ -9,8 +9,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use seawall_host::disk;
 use seawall_host::net::Address;
 use seawall_host::real::is_own_host;
-use seawall_proto::checksum::Checksum;
-use seawall_proto::position::PageNumber;
+use seawall_proto::node_name::{DEFAULT_PORT as PORT, machine_id};
 use seawall_server::security::certificates::{client_files, node_files, write_shared};
 use seawall_server::security::{
     Action, ClientSecurity, NodeSecurity, Pattern, StoredToken, Token, TokenConfig, TokenFrom,
@@ -26,8 +25,6 @@ use super::security::{ClientConfig, flag, present};
 use super::written::Written;
 use super::{MemberConfig, NodeConfig};
 
-/// The default port of a machine.
-const PORT: u16 = 7400;
 /// The shortest secret, in bytes: 16 random bytes in hexadecimal.
 const MIN_SECRET: usize = 32;
 /// The longest, in bytes.
@@ -241,9 +238,8 @@ pub(crate) fn machine(text: &str) -> Result<Address, String> {
     }
 }
 
-/// A machine's id in the cluster. It is derived from the address, so it stays the same when the list changes.
 fn id_of(address: &Address) -> u64 {
-    100_000 + Checksum::of_page(PageNumber(0), address.to_string().as_bytes()).0 % 900_000
+    machine_id(&address.to_string())
 }
 
 /// Full access for those who know the secret.

@@ -40,7 +40,23 @@ pub async fn load_node(file: &Path, environment: Environment<'_>) -> Result<Node
 /// [`ConfigError`] with file, line and advice.
 pub fn parse_node(file: &Path, text: &str, environment: Environment<'_>) -> Result<NodeConfig, ConfigError> {
     let document = Document::new(file, environment);
-    let raw: RawNodeFile = document.parse(text)?;
+    let raw = document.parse(text)?;
+    of_raw(document, raw)
+}
+
+/// Reads what it takes to call the nodes of the `node.yml` at `file`. It leaves out destinations, tokens, quotas and
+/// alerts, because a shell seldom has their environment variables.
+///
+/// # Errors
+/// [`ConfigError`] with file, line and advice.
+pub async fn load_node_for_calls(file: &Path, environment: Environment<'_>) -> Result<NodeConfig, ConfigError> {
+    let document = Document::new(file, environment);
+    let raw = document.parse(&read(file).await?)?;
+    let alerts = RawAlerts::default();
+    of_raw(document, RawNodeFile { destinations: Vec::new(), tokens: None, quotas: Vec::new(), alerts, ..raw })
+}
+
+fn of_raw(document: Document<'_>, raw: RawNodeFile) -> Result<NodeConfig, ConfigError> {
     let id = parse_id(&document, "node.id", &raw.node.id)?;
     let members = parse_members(&document, &raw.cluster)?;
     if !members.iter().any(|member| member.id == id) {
@@ -170,7 +186,7 @@ pub(super) struct RawNodeFile {
     #[serde(default)]
     alerts: RawAlerts,
     /// PEM files with this node's certificate, its private key, the CA certificates that it trusts and, optionally,
-    /// their revocation list; see docs/security.md. Default: none (loopback addresses only).
+    /// their revocation list; see docs/nodes/certificates.md. Default: none (loopback addresses only).
     #[serde(default, deserialize_with = "present")]
     tls: Option<RawTls>,
     /// For agents and clients; only with `tls`. Default: none: only nodes may connect.

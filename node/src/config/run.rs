@@ -16,7 +16,7 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 use serde_saphyr::Spanned;
 
-use super::agent::{AgentConfig, DEFAULT_SOCKET, MIN_WAL_LIMIT, parse_http};
+use super::agent::{AgentConfig, DEFAULT_SOCKET, MIN_WAL_LIMIT, parse_http, unless_disabled};
 use super::alerts::RawAlerts;
 use super::databases::{RawDatabases, parse_databases};
 use super::destination::{RawDestination, parse_destinations};
@@ -132,12 +132,12 @@ impl RunConfig {
             }
             destinations.push(literal(&url));
         }
-        let (Some(name), Some(beside)) = (name, path.file_name()) else {
+        let (Some(name), Some(_)) = (name, path.file_name()) else {
             return Err(refuse(
                 "a database and its destinations are needed, such as app.db s3://bucket/app".to_owned(),
             ));
         };
-        let directory = path.with_file_name(format!(".{}{DATA_DIR_SUFFIX}", beside.to_string_lossy()));
+        let directory = directory_beside(path);
         // One for each name: what was backed up under another name does not belong to these destinations.
         let data_dir = directory.join(name.as_str().replace('/', "%2F"));
         let text = json!({
@@ -158,8 +158,7 @@ impl RunConfig {
         let raw: RawRunFile = document.parse(text)?;
         let data_dir = document.path_or("data-dir", raw.data_dir.as_deref(), DEFAULT_DATA_DIR)?;
         let (databases, searches) = parse_databases(&document, "databases", &raw.databases)?;
-        let windows = Windows { upload_interval: UPLOAD_INTERVAL, upload_bytes: UPLOAD_BYTES, ..Windows::default() };
-        let destinations = parse_destinations(&document, &raw.destinations, &windows)?;
+        let destinations = parse_destinations(&document, &raw.destinations, &default_windows())?;
         let wal_limit = bytes(&document, "wal-limit", raw.wal_limit.as_deref(), MIN_WAL_LIMIT)?;
         let socket = document.path_or("socket", raw.socket.as_deref(), DEFAULT_SOCKET)?;
         let address = Address::Unix(socket.with_file_name(NODE_SOCKET));
@@ -182,6 +181,8 @@ impl RunConfig {
             // The node serves the metrics of both.
             http: None,
             wal_limit: wal_limit.unwrap_or(AgentSizes::default().wal_bytes),
+            turn_on_wal: unless_disabled(&document, "turn-on-wal", raw.turn_on_wal.as_deref())?,
+            keep_open: unless_disabled(&document, "keep-open", raw.keep_open.as_deref())?,
             databases,
             searches,
             client: machines.as_ref().map_or_else(ClientConfig::default, |machines| machines.client(&data_dir)),
@@ -209,6 +210,16 @@ impl RunConfig {
     }
 }
 
+/// Where `seawall run FILE URL` keeps its data and its sockets.
+pub fn directory_beside(database: &Path) -> PathBuf {
+    database.with_file_name(format!(".{}{DATA_DIR_SUFFIX}", database.file_name().unwrap_or_default().to_string_lossy()))
+}
+
+/// The windows of a destination that names none.
+pub(super) fn default_windows() -> Windows {
+    Windows { upload_interval: UPLOAD_INTERVAL, upload_bytes: UPLOAD_BYTES, ..Windows::default() }
+}
+
 /// The keys that tell configuration files apart.
 #[derive(Default, Deserialize)]
 pub(super) struct Keys {
@@ -228,7 +239,7 @@ impl Keys {
     }
 
     /// An `agent.yml` has `dbs`, too.
-    fn are_of_litestream(&self) -> bool {
+    pub(super) fn are_of_litestream(&self) -> bool {
         self.dbs.is_some() && self.cluster.is_none()
     }
 }
@@ -287,4 +298,13 @@ pub(super) struct RawRunFile {
     #[serde(default, deserialize_with = "present")]
     #[schemars(extend("default" = show(AgentSizes::default().wal_bytes)))]
     wal_limit: Option<Written<Size>>,
+    /// `false`: Seawall never turns WAL mode on. A database is not backed up until the application has done so.
+    #[serde(default, deserialize_with = "present")]
+    #[schemars(extend("default" = true))]
+    turn_on_wal: Option<Written<bool>>,
+    /// `false`: Seawall never keeps a database open for an application that connects for each request. Each commit may
+    /// then make it read the whole file.
+    #[serde(default, deserialize_with = "present")]
+    #[schemars(extend("default" = true))]
+    keep_open: Option<Written<bool>>,
 }

@@ -344,7 +344,7 @@ pub(super) struct RawClientFile {
     #[serde(default)]
     cluster: Vec<Written<Address>>,
     /// PEM files with your certificate, its private key, the CA certificates to trust and, optionally, their revocation
-    /// list; see docs/security.md. Default: none; required without `insecure`.
+    /// list; see docs/nodes/certificates.md. Default: none; required without `insecure`.
     #[serde(default, deserialize_with = "present")]
     tls: Option<RawTls>,
     /// The token itself, such as `${SEAWALL_TOKEN}`. Default: none.

@@ -122,6 +122,8 @@ async fn demonstrate(directory: &Path, seconds: u64, say: &(dyn Fn(&str) + Send 
         credentials: None,
         placement: Placement::Apart,
         claims: ClaimOptions::default(),
+        turn_on_wal: true,
+        keep_open: false,
     })
     .await?;
     let handle = agent.databases().get(&name).expect("it was configured");

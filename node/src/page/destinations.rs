@@ -50,7 +50,8 @@ impl Destination<'_> {
     /// Its URL, and whether it is encrypted.
     fn place<'h>(&self, html: &'h mut Html) -> &'h mut Html {
         let Some(configured) = self.configured else { return html };
-        html.text(&configured.url).quiet(if configured.is_encrypted { " encrypted" } else { " not encrypted" })
+        let encryption = if configured.is_encrypted { "encrypted" } else { "not encrypted" };
+        html.text(&configured.url).text(" ").quiet(encryption)
     }
 
     /// The longest lag, and when that was.

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use indicatif::{BinaryBytes, HumanCount};
 use seawall_host::time::UnixMillis;
+use seawall_proto::node_name::NodeName;
 use seawall_proto::v1::{GetStatusResponse, NodeStatus};
 use seawall_server::health::{Health, Problem};
 
@@ -14,12 +15,14 @@ use super::html::Html;
 use super::query::Query;
 use super::table::Column;
 use super::units::clock;
+use crate::cluster_status::plain_role;
 
 /// How the page looks.
 pub(super) const STYLE: &str = include_str!("style.css");
 /// Adds buttons that copy commands.
 pub(super) const SCRIPT: &str = include_str!("copy.js");
 
+const MACHINES: [Column<'static>; 4] = [("Machine", ""), ("State", ""), ("Disk", ""), ("Version", "")];
 const NODES: [Column<'static>; 6] =
     [("Node", ""), ("Address", ""), ("Role", ""), ("Log", ""), ("Disk", ""), ("Version", "")];
 
@@ -38,17 +41,26 @@ pub(super) fn document(
     html.text(&status.cluster).raw(" – Seawall</title><link rel=\"icon\" href=\"data:,\">");
     html.raw("<style>").raw(STYLE).raw("</style></head><body><header>");
     verdict(&mut html, &health);
-    html.raw("<p class=\"quiet\">Cluster ").text(&status.cluster).raw(". ");
-    match status.leader {
-        0 => html.raw("No node leads"),
-        leader => html.text(format_args!("Node {leader} leads")),
+    let seen = clock(now, "%H:%M:%S UTC");
+    html.raw("<p class=\"quiet\">");
+    match (status.nodes.iter().find(|node| node.id == own).map(name_of), status.leader) {
+        (Some(own), _) if own.is_machine() => html.text(format_args!("As {own} saw it at {seen}. ")),
+        (_, 0) => {
+            html.text(format_args!("Cluster {}. No node leads, as node {own} saw it at {seen}. ", status.cluster))
+        }
+        (_, leader) => {
+            html.text(format_args!("Cluster {}. Node {leader} leads, as node {own} saw it at {seen}. ", status.cluster))
+        }
     };
-    html.text(format_args!(", as node {own} saw it at {}. ", clock(now, "%H:%M:%S UTC")));
     html.raw("<a href=\"").text(Query::link(&query.search, query.page)).raw("\">Refresh</a></p></header><main>");
     destinations(&mut html, status, &health, now);
     databases(&mut html, &status.databases, &health, query, config, now);
     html.raw("<div class=\"beside\">");
-    nodes(&mut html, status, own, health.problems());
+    if status.nodes.iter().any(|node| name_of(node).is_machine()) {
+        machines(&mut html, status, health.problems());
+    } else {
+        nodes(&mut html, status, own, health.problems());
+    }
     agents(&mut html, &status.databases, &health);
     html.raw("</div></main><script>").raw(SCRIPT).raw("</script></body></html>");
     html.into_string()
@@ -71,6 +83,23 @@ fn verdict(html: &mut Html, health: &Health) {
     if let Some(reassurance) = health.reassurance() {
         html.raw("<p>").text(reassurance).raw("</p>");
     }
+}
+
+fn name_of(node: &NodeStatus) -> NodeName<'_> {
+    NodeName::new(node.id, &node.address)
+}
+
+fn machines(html: &mut Html, status: &GetStatusResponse, problems: &[Problem]) {
+    let mut machines = status.nodes.clone();
+    machines.sort_by(|one, other| one.address.cmp(&other.address));
+    html.raw("<section><h2 id=\"nodes\">Machines</h2>");
+    html.table("nodes", &MACHINES, &machines, |row, node| {
+        row.name(|html| html.text(name_of(node)));
+        row.cell(|html| if node.reachable { html.text(plain_role(&node.role)) } else { html.bad("does not answer") });
+        row.cell(|html| disk(html, node, problems));
+        row.cell(|html| html.text(&node.version));
+    });
+    html.raw("</section>");
 }
 
 fn nodes(html: &mut Html, status: &GetStatusResponse, own: u64, problems: &[Problem]) {
@@ -177,7 +206,7 @@ mod tests {
             "<title>Safe: prod – Seawall</title>",
             "Node 1 leads, as node 2 saw it at 22:13:20 UTC",
             "<header><h1 class=\"safe\"><strong>Safe</strong>: 1 database, last commit in s3://shop-backups 20 s ago; ",
-            "s3://shop-backups<span class=\"quiet\"> not encrypted</span>",
+            "s3://shop-backups <span class=\"quiet\">not encrypted</span>",
             "2<span class=\"quiet\"> (this one)</span>",
             "1,204 entries behind",
             "Lag since 22:10 UTC",

@@ -9,6 +9,7 @@ use seawall_proto::database_name::DatabaseName;
 use seawall_server::restore::SearchScope;
 
 use super::StartError;
+use super::waiting::{NOT_YET, REMINDER_INTERVAL, explained};
 use crate::location::{BackupLocation, Unanswered};
 
 /// How long to wait for all places to say whether they have a database.
@@ -38,10 +39,11 @@ pub(super) async fn ask<T>(
         ))),
     };
     let begun = Instant::now();
-    let mut has_warned = false;
+    let mut next_warning = begun;
+    let reason = format!("it waits for every destination and machine to say whether it has a backup of {what}");
     loop {
         let (mut found, mut silent, mut empty) = (Vec::new(), Vec::new(), Vec::new());
-        let answers = try_join_all(locations.iter().map(&question)).await?;
+        let answers = explained(&reason, try_join_all(locations.iter().map(&question))).await?;
         for (location, answer) in locations.iter().zip(answers) {
             match answer {
                 Ok(answer) if answer.is_empty() => empty.push(location),
@@ -79,12 +81,13 @@ pub(super) async fn ask<T>(
                  destination is gone for good, remove it from the configuration"
             )));
         }
-        if !has_warned {
+        if Instant::now() >= next_warning {
             tracing::warn!(
                 cause = silent,
-                "waiting for an answer from every destination that may have a backup of {what}"
+                "{NOT_YET}: waiting for an answer from every destination that may have a backup of {what}. If one is \
+                 gone for good, remove it from the configuration"
             );
-            has_warned = true;
+            next_warning = Instant::now() + REMINDER_INTERVAL;
         }
         time::sleep(POLL_INTERVAL).await;
     }

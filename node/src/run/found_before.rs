@@ -13,6 +13,7 @@ use seawall_replica::consensus::Replica;
 
 use super::ask::{ask, writers_of};
 use super::former_file::paths_of;
+use super::overlooked::refuse_renamed_patterns;
 use super::{StartError, StartUp};
 use crate::config::DatabaseConfig;
 use crate::location::BackupLocation;
@@ -45,10 +46,15 @@ pub(super) async fn found_before(
     }
     let is_listed = |name: &DatabaseName| agent.databases.iter().any(|listed| listed.name == *name);
     names.retain(|name| !(is_listed(name) || is_known && is_removed(replica, name)));
-    let mut found = Vec::new();
+    let (mut found, mut others) = (Vec::new(), Vec::new());
     for name in names {
-        let path = found_at(&agent.searches, &name, replica, locations, patience).await?;
-        found.extend(path.map(|path| DatabaseConfig { path, name }));
+        match found_at(&agent.searches, &name, replica, locations, patience).await? {
+            Some(path) => found.push(DatabaseConfig { path, name }),
+            None => others.push(name),
+        }
+    }
+    if found.is_empty() {
+        refuse_renamed_patterns(start_up.node, agent, &others).await?;
     }
     Ok(found)
 }

@@ -7,6 +7,7 @@ use seawall_proto::v1::{DatabaseStatus, GetStatusResponse};
 use seawall_server::node::Node;
 
 use super::StartError;
+use super::waiting::NOT_YET;
 use crate::config::AgentConfig;
 
 /// How long another agent has to go away. Keep-alives end the connections of a dead machine within ten seconds.
@@ -41,7 +42,10 @@ pub(super) async fn refuse_held(
                 )));
             }
             Some(DatabaseStatus { name, agent, .. }) if !has_told => {
-                tracing::info!(database = name, agent, "waiting for another agent to go away");
+                tracing::info!(
+                    "{NOT_YET}: `{name}` is still in use at {agent}. Stop Seawall there, or start it here once with \
+                     --take-over"
+                );
                 has_told = true;
             }
             // Only a leader knows the agents.

@@ -12,13 +12,14 @@ use seawall_proto::database_name::DatabaseName;
 use seawall_proto::v1::GetStatusResponse;
 use seawall_replica::consensus::Replica;
 use seawall_server::fanout::{Inherited, Successor};
-use seawall_server::restore::{Outcome, Progress, RestoreOptions, restore};
+use seawall_server::restore::{Outcome, Progress, RestoreOptions, RestoreSource, create_directories_above, restore};
 use tokio::sync::OnceCell;
 
 use super::ask::{RESPONSE_TIMEOUT, ask, writers_of};
 use super::blank::{followed, is_blank};
 use super::found_before::found_before;
 use super::overlooked::{has_file_name, overlooked_backups};
+use super::waiting::explained;
 use super::{Files, StartError, StartUp};
 use crate::config::DatabaseConfig;
 use crate::location::{BackupLocation, source_of};
@@ -50,11 +51,12 @@ pub(super) async fn restore_missing(start_up: &StartUp<'_>, machines: &GetStatus
     }
     patience = patience.min(RESPONSE_TIMEOUT);
     let (successor, mut files) = (node.successor().forced(take_over), Files::default());
-    for DatabaseConfig { path, name } in &wanted {
+    for database in &wanted {
+        let DatabaseConfig { path, name } = database;
         let is_there = disk::exists(path).await.map_err(|error| failure(&error))?;
         // A file that can't be read is left alone.
         if is_there && !is_blank(path).await.unwrap_or(false) {
-            files.present.push(name.clone());
+            files.present.push(database.clone());
             continue;
         }
         // A majority of the machines knows whether it has the newest state.
@@ -71,12 +73,11 @@ pub(super) async fn restore_missing(start_up: &StartUp<'_>, machines: &GetStatus
         if let Some(note) =
             restore_one(locations, &mut patience, path, options, name, &successor, start_up.progress).await?
         {
-            files.present.push(name.clone());
+            files.present.push(database.clone());
             files.restored.insert(name.clone(), note);
             continue;
         }
-        let is_taken = |other: &DatabaseName| wanted.iter().any(|database| database.name == *other);
-        let look = async |location: &BackupLocation| overlooked_backups(location, (path, name), is_taken).await;
+        let look = async |location: &BackupLocation| overlooked_backups(location, database, &wanted).await;
         if let Some(found) = ask(locations, name.as_str(), &mut patience, look).await?.first() {
             let path = path.display();
             return Err(failure(&format!("the application was not started, because {path} has no data: {found}")));
@@ -117,12 +118,11 @@ async fn restore_one(
     allowed.map_err(|cause| {
         failure(&format!("the application was not started, because {cause}. For a copy, use `seawall restore`"))
     })?;
-    if let Some(directory) = options.output.parent() {
-        disk::create_directories(directory).await.map_err(|error| failure(&error))?;
-    }
+    create_directories_above(&options.output).await.map_err(|error| failure(&error))?;
     let holder = label_of(path);
     let source = Inherited { source: source_of(locations, name), successor, database: name, holder };
-    match restore(&source, &options, progress).await {
+    let reason = format!("{} is being restored from {}", path.display(), source.describe());
+    match explained(&reason, restore(&source, &options, progress)).await {
         Ok(Outcome::Restored(restored)) => {
             tracing::info!(
                 database = %name, path = %path.display(), txid = restored.position.txid.0,
@@ -185,6 +185,7 @@ mod tests {
             agent: &config.agent,
             channel: ChannelOptions::default(),
             destinations: Vec::new(),
+            config_file: Path::new("seawall.yml"),
             has_other_machines: true,
             take_over: false,
             progress: &Silent,

@@ -77,6 +77,7 @@ fn a_database_that_cannot_be_shipped_is_a_problem_even_if_the_cluster_never_had_
     let application = rusqlite::Connection::open(&database).unwrap();
     application.execute_batch("CREATE TABLE t(a)").unwrap();
     cluster.add_database(database, "app");
+    cluster.agent_keys = "turn-on-wal: false\n";
     cluster.start_nodes();
     cluster.wait_for_leader();
     cluster.start_agent();

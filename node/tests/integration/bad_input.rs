@@ -25,6 +25,7 @@ fn an_agent_names_databases_it_cannot_capture_and_goes_on_with_the_others() {
     cluster.add_database(cluster.path("missing.db"), "missing");
     cluster.add_database(text, "text");
     cluster.add_database(good, "good");
+    cluster.agent_keys = "turn-on-wal: false\n";
     cluster.start_nodes();
     cluster.wait_for_leader();
     cluster.start_agent();

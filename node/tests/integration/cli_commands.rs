@@ -79,7 +79,7 @@ fn restores_from_a_directory_and_says_so_in_json() {
     let output =
         seawall(directory.path(), &["restore", "-o", "old.db", "--timestamp", "2023-11-14T23:13:35.999+01:00", &url]);
     assert!(output.status.success(), "{}", stderr(&output));
-    assert!(stdout(&output).contains("old.db: txid 15 checksum"), "{}", stdout(&output));
+    assert!(stdout(&output).contains("old.db: txid 15 from "), "{}", stdout(&output));
     assert!(std::fs::read(directory.path().join("old.db")).unwrap() == history.states[15].file());
 
     let output = seawall(directory.path(), &["restore", "--txid", "20", "--dry-run", "--json", &url]);
@@ -161,7 +161,7 @@ fn what_cannot_be_reached_is_named_with_advice() {
     fails(&seawall(path, &["status", "--cluster", "127.0.0.1:1"]), 1, "(127.0.0.1:1: connection refused)");
     fails(&seawall(path, &["databases", "--cluster", "127.0.0.1:1,127.0.0.1:2"]), 1, "127.0.0.1:2");
     fails(&seawall(path, &["status", "--cluster", "no:where"]), 2, "HOST:PORT");
-    fails(&seawall(path, &["sync", "app"]), 1, "/agent.sock: ");
+    fails(&seawall(path, &["sync", "app"]), 2, "no Seawall found");
     fails(&seawall(path, &["sync", "../app"]), 2, "not a database name");
     fails(&seawall(path, &["sync", "app", "--timeout", "soon"]), 2, "--timeout");
     fails(&seawall(path, &["run"]), 2, "there is no seawall.yml here");
@@ -308,19 +308,21 @@ fn history_lists_what_can_be_restored_and_what_is_lost() {
     upload(directory.path(), &[history.log(1, 8), history.snapshot(12), history.squashed(Level::One, 13, 20)]);
     upload(directory.path(), &[history.log(21, 30)]);
     let url = format!("file://{}/backups/app", directory.path().display());
-    let output = seawall(directory.path(), &["history", &url]);
+    let output = seawall(directory.path(), &["history", "--details", &url]);
     assert!(output.status.success(), "{}", stderr(&output));
     let size = |name: ObjectName| directory.path().join("backups/app").join(name.to_string()).metadata().unwrap().len();
     let logs = size(history.log(1, 8).0) + size(history.log(21, 30).0);
     let expected = format!(
-        "app: the newest state is txid 30 of generation 0000000000000002\n  \
-         txid 1 to 8, every transaction, of 2023-11-14T22:13:21.000Z to 2023-11-14T22:13:28.000Z\n  \
-         lost: txid 9 to 11, 3 transactions\n  \
-         txid 12 of 2023-11-14T22:13:32.000Z\n  \
-         txid 20 to 30, every transaction, of 2023-11-14T22:13:40.000Z to 2023-11-14T22:13:50.000Z\n  \
+        "app: the newest state is txid 30. You can restore:\n  \
+         txid 1 to 8, every transaction, from 2023-11-14T22:13:21.000Z to 2023-11-14T22:13:28.000Z\n  \
+         (not txid 9 to 11: no backup has these states)\n  \
+         txid 12, from 2023-11-14T22:13:32.000Z\n  \
+         txid 20 to 30, every transaction, from 2023-11-14T22:13:40.000Z to 2023-11-14T22:13:50.000Z\n\
+         Stored as:\n  \
          level 0 in {url}: 2 objects, {logs} bytes\n  \
          level 1 in {url}: 1 object, {} bytes\n  \
-         snapshots in {url}: 1 object, {} bytes\n  \
+         snapshots in {url}: 1 object, {} bytes\n\
+         Written by:\n  \
          generation 0000000000000002: up to txid 30\n",
         size(history.squashed(Level::One, 13, 20).0),
         size(history.snapshot(12).0),
@@ -351,7 +353,7 @@ fn history_shows_what_a_generation_left_behind_and_how_to_restore_it() {
     let mut new = old.continued(4, 20);
     (1..=2).for_each(|fill| new.commit(&[1], old.states[20].page_count, fill));
     upload(path, &[old.log(1, 20), old.log(21, 25), new.log(21, 22)]);
-    let shown = stdout(&seawall(path, &["history", "file://backups/app"]));
+    let shown = stdout(&seawall(path, &["history", "--details", "file://backups/app"]));
     let generations = "  generation 0000000000000002: up to txid 20\n  generation 0000000000000004: txid 21 to 22\n";
     assert!(shown.contains(generations) && shown.contains("  left behind: txid 21 to 25, "), "{shown}");
     let json = seawall(path, &["history", "--json", "file://backups/app"]);

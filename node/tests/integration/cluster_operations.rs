@@ -198,7 +198,7 @@ fn a_dead_node_is_replaced_by_a_command_that_is_killed_and_run_again() {
     cluster.kill_node(2);
     cluster.start_node_again(2);
     assert_eq!(cluster.take_node(2).wait(TIMEOUT).code(), Some(1));
-    for advice in ["cannot be used again", "to `machines` if you use `seawall run`", "add-node 3 ADDRESS"] {
+    for advice in ["cannot be used again", "empty the directory", "add-node 3 ADDRESS"] {
         assert!(cluster.log_of("node3").contains(advice), "{}", cluster.log_of("node3"));
     }
     wait_for_voters(&cluster, &[1, 2, 4]);

@@ -55,7 +55,8 @@ fn read(text: &str) -> Value {
 /// The example configurations in a file: the file itself, the contents of a Kubernetes manifest, or the code blocks of
 /// a documentation page.
 fn shown(file: &str) -> Vec<Value> {
-    let fenced = file.split("\n```").filter_map(|part| part.strip_prefix("yaml\n")).map(read);
+    let fenced = file.split("\n```").filter_map(|part| part.strip_prefix("yaml")?.split_once('\n'));
+    let fenced = fenced.map(|(_marks, text)| read(text));
     let found: Vec<Value> =
         if file.contains("\n```") { fenced.collect() } else { file.split("\n---\n").map(read).collect() };
     let held = |one: &Value| -> Option<Vec<Value>> {
@@ -75,7 +76,7 @@ fn takes_every_configuration_that_is_shown() {
         include_str!("../../../deploy/compose/agent.yml"),
         include_str!("../../../deploy/kubernetes/config.yaml"),
         include_str!("../../../deploy/kubernetes/agent.example.yaml"),
-        include_str!("../../../docs/security.md"),
+        include_str!("../../../docs/nodes/set-up.md"),
         include_str!("../../../docs/destinations.md"),
     ] {
         for mut one in shown(file) {

@@ -56,7 +56,7 @@ fn a_move_that_copies_the_note_of_a_file_leaves_an_old_copy_behind_too() {
     ship(&mut cluster, &moved, 5);
     cluster.take_agent().terminate(TIMEOUT);
     let refusal = assert_refused(&mut cluster, &old);
-    let history = stdout(&seawall(["history", &format!("file://{}/app", cluster.path("one").display())]));
+    let history = stdout(&seawall(["history", "--details", &format!("file://{}/app", cluster.path("one").display())]));
     assert!(history.contains("/app.db") && history.contains("/moved.db"), "{history}");
     take_the_backup(&mut cluster, &old, &refusal, 10);
 }

@@ -1,4 +1,4 @@
-//! Follows `docs/disaster.md` after real losses.
+//! Follows `docs/nodes/losses.md` after real losses.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,13 +16,13 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The page's commands, by heading.
 fn commands() -> BTreeMap<String, Vec<String>> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/disaster.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/nodes/losses.md");
     let page = std::fs::read_to_string(page).unwrap();
     let (mut found, mut heading, mut inside) = (BTreeMap::<String, Vec<String>>::new(), "", false);
     for line in page.lines() {
         match line.strip_prefix("## ") {
             Some(text) if !inside => heading = text,
-            _ if line.starts_with("```") => inside = line == "```sh",
+            _ if line.starts_with("```") => inside = line.starts_with("```sh"),
             _ if inside => found.entry(heading.to_owned()).or_default().push(line.to_owned()),
             _ => {}
         }

@@ -15,7 +15,8 @@ use seawall_proto::v1::append_request::Message;
 use seawall_proto::v1::ingest_client::IngestClient;
 use testkit::random::Random;
 
-use crate::support::{Cluster, alone, may_unshare, wait_for};
+use crate::one_machine::run;
+use crate::support::{Cluster, Process, alone, may_unshare, seawall_in, stdout, wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// The size of a row in bytes.
@@ -246,6 +247,64 @@ fn mount(directory: &Path, mib: u32) {
     let mounted =
         Command::new("mount").args(["-t", "tmpfs", "-o", &format!("size={mib}m"), "none"]).arg(directory).status();
     assert!(mounted.unwrap().success(), "a small file system cannot be mounted");
+}
+
+/// Starts an application on an empty volume of this size, below `directory`. Returns the volume, and the log until then.
+fn deploy(directory: &Path, name: &str, mib: u32) -> (Process, PathBuf, String) {
+    let volume = directory.join(name);
+    mount(&volume, mib);
+    let application = "cp run.log before.tmp; mv before.tmp before.log; exec sleep 600";
+    let process = run(&volume, &["app.db", "file://../backups/app", "--", "sh", "-c", application]);
+    wait_for("the application runs", TIMEOUT, || volume.join("before.log").exists());
+    let log = fs::read_to_string(volume.join("before.log")).unwrap();
+    (process, volume, log)
+}
+
+/// Adds so many megabytes that cannot be compressed, and waits until they are backed up.
+fn grow(volume: &Path, megabytes: usize) {
+    for _ in 0..megabytes {
+        let sql =
+            "PRAGMA journal_mode = WAL; CREATE TABLE IF NOT EXISTS t (x); INSERT INTO t VALUES (randomblob(1000000))";
+        Connection::open(volume.join("app.db")).unwrap().execute_batch(sql).unwrap();
+        stdout(&seawall_in(volume, &["sync", "--receipt", "all", "--timeout", "90s", "app"]));
+    }
+}
+
+#[test]
+fn a_database_that_fitted_its_volume_is_backed_up_on_an_empty_one_and_a_smaller_one_is_announced() {
+    let test = "a_database_that_fitted_its_volume_is_backed_up_on_an_empty_one_and_a_smaller_one_is_announced";
+    in_namespace(test, || {
+        const WARNING: &str = "too little disk space for the first copy";
+        let directory = tempfile::tempdir().unwrap();
+        // The file, the log and the image then leave less than the reserve of 25 MiB.
+        for (name, megabytes) in [("first", 28), ("second", 1)] {
+            let (process, volume, log) = deploy(directory.path(), name, 100);
+            assert!(!log.contains(WARNING), "{log}");
+            grow(&volume, megabytes);
+            process.terminate(TIMEOUT);
+        }
+        let (_process, _, log) = deploy(directory.path(), "smaller", 80);
+        assert!(log.contains(WARNING), "{log}");
+    });
+}
+
+#[test]
+fn a_database_that_has_outgrown_a_redeploy_is_announced() {
+    in_namespace("a_database_that_has_outgrown_a_redeploy_is_announced", || {
+        let directory = tempfile::tempdir().unwrap();
+        let (_process, volume, _) = deploy(directory.path(), "volume", 100);
+        // It compresses well, but nobody knows whether it always will.
+        let sql = "PRAGMA journal_mode = WAL; CREATE TABLE t (x)";
+        Connection::open(volume.join("app.db")).unwrap().execute_batch(sql).unwrap();
+        for _ in 0..17 {
+            let database = Connection::open(volume.join("app.db")).unwrap();
+            database.execute("INSERT INTO t VALUES (zeroblob(2000000))", []).unwrap();
+            stdout(&seawall_in(&volume, &["sync", "--timeout", "90s", "app"]));
+        }
+        wait_for("the log says so", TIMEOUT, || {
+            fs::read_to_string(volume.join("run.log")).unwrap().contains("After a redeploy on an empty volume")
+        });
+    });
 }
 
 /// Fills a node's file system until only `left` bytes are free.

@@ -124,7 +124,7 @@ fn the_status_is_safe_right_after_a_receipt_and_its_times_can_be_restored() {
 fn a_file_that_cannot_be_shipped_turns_every_view_red_until_it_is_mended() {
     let receiver = Receiver::start();
     let alerts = format!("alerts: {{ webhook: \"{0}/hook\", heartbeat: \"{0}/beat\", after: 1s }}\n", receiver.url);
-    let machine = Machine::new(&format!("databases: [ good.db, pay.db ]\n{BACKUPS}{alerts}"));
+    let machine = Machine::new(&format!("databases: [ good.db, pay.db ]\nturn-on-wal: false\n{BACKUPS}{alerts}"));
     application::create(&machine.path("good.db"));
     let application = create_without_wal(&machine.path("pay.db"));
     let _process = machine.start();
@@ -327,7 +327,7 @@ fn a_machine_tells_its_own_trouble_without_a_majority() {
     let (receiver, mut machines) = (Receiver::start(), Machines::new(3));
     let list = machines.addresses.join("\", \"");
     let alerts = format!("alerts: {{ webhook: \"{}/hook\", after: 1s }}\n", receiver.url);
-    machines.configure(&format!("machines: [ \"{list}\" ]\n{alerts}"));
+    machines.configure(&format!("machines: [ \"{list}\" ]\nturn-on-wal: false\n{alerts}"));
     drop(create_without_wal(&machines.folder(1).join("app.db")));
     machines.start(1);
     receiver.wait_for("cluster", "open", "PRAGMA journal_mode=WAL");

@@ -79,7 +79,7 @@ fn a_replica_is_taken_over_with_its_history() {
     assert_eq!((&again["created_objects"], &again["generation"]), (&json!(0), &imported["generation"]));
     let elsewhere = import(&copy_replica(directory.path()), &url(&directory.path().join("elsewhere/app")));
     assert_eq!(elsewhere["generation"], imported["generation"]);
-    let history = stdout(&seawall(["history", &destination]));
+    let history = stdout(&seawall(["history", "--details", &destination]));
     let generation = imported["generation"].as_str().unwrap();
     assert!(history.contains(&format!("generation {generation}: up to txid 19, from Litestream at ")), "{history}");
 }
@@ -195,7 +195,7 @@ fn a_cluster_goes_on_behind_what_was_imported() {
     application.execute("INSERT INTO t (x) VALUES ('later')", []).unwrap();
     cluster.sync_until_done("app", "all", TIMEOUT);
 
-    let history = stdout(&seawall(["history", &target]));
+    let history = stdout(&seawall(["history", "--details", &target]));
     assert!(history.contains(&format!("generation {generation}: up to txid 19, ")), "{history}");
     assert!(
         history.contains(": txid 20") && !history.contains("lost") && !history.contains("left behind"),

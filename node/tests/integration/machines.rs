@@ -10,10 +10,10 @@ use serde_json::Value;
 use crate::support::application::{self, Contents};
 use crate::support::{Advice, Process, stdout, wait_for, words};
 
-const SEED: u64 = 23;
-const TIMEOUT: Duration = Duration::from_secs(90);
+pub const SEED: u64 = 23;
+pub const TIMEOUT: Duration = Duration::from_secs(90);
 /// The arguments for an application that only says that it was started.
-const APPLICATION: [&str; 4] = ["--", "sh", "-c", "trap exit TERM; echo > started; while :; do sleep 0.05; done"];
+pub const APPLICATION: [&str; 4] = ["--", "sh", "-c", "trap exit TERM; echo > started; while :; do sleep 0.05; done"];
 
 /// Simulated machines, each with its own directory. The application is on the first one.
 pub struct Machines {
@@ -69,7 +69,7 @@ impl Machines {
         self.list_as(&format!("\"{}\"", self.addresses[..count].join("\", \"")));
     }
 
-    fn list_as(&self, machines: &str) {
+    pub fn list_as(&self, machines: &str) {
         self.configure(&format!("machines: [ {machines} ]\nsecret: 0123456789abcdef0123456789abcdef\n"));
     }
 
@@ -106,7 +106,7 @@ impl Machines {
         self.directory.path().join(format!("{index}.log"))
     }
 
-    fn log_text(&self, index: usize) -> String {
+    pub fn log_text(&self, index: usize) -> String {
         std::fs::read_to_string(self.log(index)).unwrap()
     }
 
@@ -123,7 +123,7 @@ impl Machines {
     }
 
     /// The addresses of the voters, as reported by machine `index`.
-    fn voters(&self, index: usize) -> Vec<String> {
+    pub fn voters(&self, index: usize) -> Vec<String> {
         let status = self.status(index, &[]);
         let nodes = status["nodes"].as_array().into_iter().flatten();
         let voters = nodes.filter(|node| node["reachable"] == true && node["role"] != "learner");
@@ -132,14 +132,14 @@ impl Machines {
         voters
     }
 
-    fn wait_for_voters(&self, index: usize, wanted: &[usize]) {
+    pub fn wait_for_voters(&self, index: usize, wanted: &[usize]) {
         let mut wanted: Vec<String> = wanted.iter().map(|index| self.addresses[*index].clone()).collect();
         wanted.sort();
         wait_for(&format!("{wanted:?} vote"), TIMEOUT, || self.voters(index) == wanted);
     }
 
     /// Makes this many commits, and returns the txid with which they are acknowledged.
-    fn write(&self, commits: i64) -> String {
+    pub fn write(&self, commits: i64) -> String {
         application::write(&self.database(), SEED, Some(commits));
         let synced = stdout(&self.command(0, &["sync", "--json", "--timeout", "60s", "app"]));
         serde_json::from_str::<Value>(&synced).unwrap()["txid"].to_string()

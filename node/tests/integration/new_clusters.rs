@@ -47,7 +47,7 @@ fn a_new_cluster_continues_at_the_same_destinations() {
     assert!(cluster.sync_until_done("app", "quorum", TIMEOUT) > txid);
     let old = cluster.restore(&source, &["--txid", &txid.to_string()]).unwrap();
     Contents::read(&old).unwrap().assert_equals(&Contents::after(SEED, before), "the first cluster's last state");
-    let history = stdout(&seawall(["history", &source]));
+    let history = stdout(&seawall(["history", "--details", &source]));
     assert_eq!(history.matches("/app.db").count(), 2, "both generations: {history}");
 }
 

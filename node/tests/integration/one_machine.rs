@@ -90,7 +90,7 @@ fn a_database_is_backed_up_with_one_line() {
         .current_dir(directory.path())
         .output()
         .unwrap();
-    assert!(stdout(&sync).contains("app epoch"));
+    assert!(stdout(&sync).contains("app: txid"));
     let heap = heap_kb(&process);
     assert!(heap < MAX_MEMORY_KB, "{heap} kB");
     restored(directory.path(), &source).assert_equals(&Contents::after(SEED, 57), "after a receipt");
@@ -121,7 +121,7 @@ fn a_configuration_file_names_databases_by_pattern_and_commands_take_it() {
     });
     let sync = ["sync", "--receipt", "all", "one.sqlite3"];
     let sync = Command::new(env!("CARGO_BIN_EXE_seawall")).args(sync).current_dir(directory.path()).output().unwrap();
-    assert!(stdout(&sync).contains("one.sqlite3 epoch"));
+    assert!(stdout(&sync).contains("one.sqlite3: txid"));
     assert!(process.terminate(TIMEOUT).success());
 }
 

@@ -137,8 +137,8 @@ fn a_configuration_names_the_sources() {
     let output = restore(directory.path(), &["--json", "--config", "node.yml", "--database", "app"]);
     assert_eq!(json(&output)["txid"], 30);
     assert!(stderr(&output).contains("seawall://127.0.0.1"), "{}", stderr(&output));
-    let output = restore(directory.path(), &["--config", "node.yml"]);
-    assert_eq!(output.status.code(), Some(2));
+    // The only database needs no name.
+    assert_eq!(json(&restore(directory.path(), &["--json", "--force", "--config", "node.yml"]))["txid"], 30);
     let output = restore(directory.path(), &[]);
     assert_eq!(output.status.code(), Some(2));
 }

@@ -26,7 +26,7 @@ fn the_environment_or_client_yml_names_the_cluster_for_every_command() {
             String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
         };
         let unknown = run(&[], &[]);
-        assert!(unknown.contains("no cluster given"), "{arguments:?}: {unknown}");
+        assert!(unknown.contains("no Seawall found"), "{arguments:?}: {unknown}");
         for printed in [
             run(&[("SEAWALL_CLUSTER", &address)], &[]),
             run(&[("SEAWALL_CLIENT_CONFIG", client)], &[]),
@@ -35,7 +35,7 @@ fn the_environment_or_client_yml_names_the_cluster_for_every_command() {
             run(&[("SEAWALL_CLUSTER", "non:sense")], &["--cluster", &address]),
             run(&[("SEAWALL_CLUSTER", &address), ("SEAWALL_CLIENT_CONFIG", client)], &[]),
         ] {
-            assert!(printed.contains(says) && !printed.contains("no cluster given"), "{arguments:?}: {printed}");
+            assert!(printed.contains(says) && !printed.contains("no Seawall found"), "{arguments:?}: {printed}");
         }
     }
 }

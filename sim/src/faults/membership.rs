@@ -1,5 +1,5 @@
 //! An operator who changes the cluster's members during all other faults: adds, removes and replaces nodes. Commands
-//! are killed halfway and run again, as docs/operations.md says.
+//! are killed halfway and run again, as docs/nodes/operations.md says.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

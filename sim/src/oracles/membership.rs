@@ -1,6 +1,6 @@
 //! The promises about membership changes.
 //!
-//! Source: docs/operations.md, "Changing the cluster", and ADR 13. No change starts, forced or not, if the voters that
+//! Source: docs/nodes/operations.md, "Changing the cluster", and ADR 13. No change starts, forced or not, if the voters that
 //! answer would then be no majority. A node becomes a voter only if it could lead at once without a gap at any
 //! destination. A command may be killed at any time, and the change finishes once the command is run again.
 

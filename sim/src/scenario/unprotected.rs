@@ -200,6 +200,8 @@ async fn many_files(stage: &Stage, mut watch: HealthWatch, directory: &Temporary
             credentials: None,
             placement: Placement::Apart,
             claims: ClaimOptions::default(),
+            turn_on_wal: false,
+            keep_open: false,
         });
     }
     let _writing = keep_writing(stage, Case::ManyFiles);

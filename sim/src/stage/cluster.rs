@@ -324,6 +324,7 @@ impl Cluster {
             metrics: None,
             pages: None,
             is_single_machine: self.configuration.sizes.fanout.is_single_machine,
+            socket: None,
         };
         world.spawn_on(it.machine, run(config, parts, it.program.clone(), it.stop.clone()));
     }

@@ -99,6 +99,9 @@ impl Host {
             credentials: None,
             placement: Placement::Apart,
             claims,
+            // Every state of a database has to be one that its application has written.
+            turn_on_wal: false,
+            keep_open: false,
         };
         let sources = self.application.sources().to_vec();
         // The handles of the previous agent are no longer valid.

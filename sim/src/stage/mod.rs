@@ -68,6 +68,8 @@ impl Stage {
             credentials: None,
             placement: Placement::Apart,
             claims: ClaimOptions::default(),
+            turn_on_wal: false,
+            keep_open: false,
         });
     }
 

@@ -101,7 +101,8 @@ impl Session<'_> {
                 if !self.config.known_defects.lock().insert(warning.clone()) {
                     continue;
                 }
-                tracing::warn!(database = %self.config.name, warning, "the application's SQLite has a known defect");
+                // No warning: most distributions have such a version, and their users cannot change that.
+                tracing::info!(database = %self.config.name, "good to know: {warning}");
             }
             self.shared.update(|status| status.warnings = warnings);
         }

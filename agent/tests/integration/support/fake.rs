@@ -452,7 +452,7 @@ impl Ingest for Node {
         let receipt = await_receipt_response::Receipt {
             reached: true,
             destinations: destinations.into_iter().collect(),
-            errors: Default::default(),
+            ..Default::default()
         };
         let outcome = await_receipt_response::Outcome::Receipt(receipt);
         Ok(Response::new(v1::AwaitReceiptResponse { outcome: Some(outcome), cluster: self.cluster() }))

@@ -1,4 +1,4 @@
-//! Certificates and tokens of a run, created and distributed as `docs/security.md` says.
+//! Certificates and tokens of a run, created and distributed as `docs/nodes/set-up.md` says.
 
 mod certificates;
 mod tokens;

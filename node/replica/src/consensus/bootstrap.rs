@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use seawall_host::{random, time};
+use seawall_proto::node_name::by_address;
 use seawall_proto::v1;
 
 use super::identity::Identity;
@@ -39,10 +40,13 @@ pub(super) async fn run(
 ) {
     while is_empty(&live) {
         let answers = ask_all(&identity, &network, &nodes).await;
+        let if_new = |problem: &str| {
+            let problem = by_address(problem, nodes.iter().map(|node| node.address.as_str()));
+            live.set_problem(Some(&problem)).then_some(problem)
+        };
         match decide(&identity, &nodes, &answers, follows_lists) {
-            Decision::Wait(problem) if live.set_problem(Some(&problem)) => tracing::info!("{problem}"),
-            Decision::Warn(problem) if live.set_problem(Some(&problem)) => tracing::warn!("{problem}"),
-            Decision::Wait(_) | Decision::Warn(_) => {}
+            Decision::Wait(problem) => if_new(&problem).into_iter().for_each(|problem| tracing::info!("{problem}")),
+            Decision::Warn(problem) => if_new(&problem).into_iter().for_each(|problem| tracing::warn!("{problem}")),
             Decision::Begin(members) => {
                 let problem = begin(&raft, &identity, &live, &network, members).await.err();
                 if live.set_problem(problem.as_deref())
@@ -116,6 +120,9 @@ fn decide(
             let here = answer.members.iter().find(|member| member.configured_id == own);
             let waits_for = |what: &str| Decision::Wait(format!("waiting for {what}"));
             return match here {
+                Some(member) if member.raft_id == identity.raft_id() && follows_lists => {
+                    waits_for("the other machines")
+                }
                 Some(member) if member.raft_id == identity.raft_id() => waits_for("the leader"),
                 Some(_) if follows_lists => Decision::Warn(emptied_machine(answer.members.len(), answers)),
                 None if follows_lists => waits_for("the cluster to add this machine"),
@@ -139,8 +146,10 @@ fn decide(
         members.extend([member(answer.raft_id, id, answer.witness)]);
     }
     if !missing.is_empty() {
+        let all = if follows_lists { "machines" } else { "nodes" };
         return Decision::Wait(format!(
-            "the cluster starts once all its nodes answer: waiting for {}",
+            "the cluster starts once all its {all} answer: waiting for {}. To continue a cluster that was lost, use \
+             `seawall cluster recover --from-destinations`",
             missing.join(", ")
         ));
     }
@@ -212,7 +221,7 @@ async fn begin(
             .and_then(|answer| answer.map_err(|status| status.message().to_owned()))
             .map_err(|cause| format!("{member} does not join: {cause}"))?;
     }
-    tracing::info!(nodes = members.len(), "starting the cluster");
+    tracing::debug!(nodes = members.len(), "starting the cluster");
     raft.initialize(members).await.map_err(|error| format!("cannot start the cluster: {error}"))
 }
 

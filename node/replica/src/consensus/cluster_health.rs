@@ -84,7 +84,11 @@ impl ClusterHealth {
             && !self.others.is_empty()
             && self.leader.replace((*id, *term)) != Some((*id, *term))
         {
-            lines.push(LogLine::Info(format!("{member} leads, in term {term}")));
+            lines.push(LogLine::Info(if member.name().is_machine() {
+                format!("the machines work together, and {member} coordinates them")
+            } else {
+                format!("{member} leads, in term {term}")
+            }));
         }
         lines
     }
@@ -93,11 +97,11 @@ impl ClusterHealth {
         let count = observation.others.len() + usize::from(observation.votes);
         let is_silent = |id: &u64| self.others.get(id).is_some_and(|other| other.is_silent);
         let silent = observation.others.iter().filter(|(id, _)| is_silent(id));
-        let silent: Vec<u64> = silent.map(|(_, other)| other.member.configured_id).collect();
+        let silent: Vec<_> = silent.map(|(_, other)| other.member.name()).collect();
         if count - silent.len() >= majority(count) || count == 0 {
             let outage = self.outage.take()?;
             let lasted = in_words(now - outage.since);
-            return Some(LogLine::Info(format!("a majority of the nodes answers again, after {lasted}")));
+            return Some(LogLine::Info(format!("a majority answers again, after {lasted}")));
         }
         let problem = no_majority(count, &silent);
         // Whoever leads afterwards is news.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
+use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use openraft::storage::Snapshot;
 use seawall_host::probe::mutant;
@@ -82,6 +83,7 @@ impl Peer for PeerService {
         } else {
             wire::membership(self.live.lock().membership.membership()).members
         };
+        let newest = Arc::clone(&self.raft.metrics().borrow_watched().membership_config);
         Ok(Response::new(v1::IdentifyResponse {
             cluster: self.identity.name().to_owned(),
             cluster_uuid: self.identity.cluster().map(|uuid| uuid.to_vec()).unwrap_or_default().into(),
@@ -90,6 +92,7 @@ impl Peer for PeerService {
             empty,
             members,
             witness: self.identity.is_witness(),
+            newest_membership: Some(wire::membership(newest.membership())),
         }))
     }
 

@@ -27,7 +27,7 @@ use super::snapshot::{self, SnapshotFile};
 use super::start::{ConsensusOptions, StartError, lock, refuse_dismissed};
 use super::types::{self, Entry, EntryPayload};
 use super::{wire, witness};
-use crate::membership::{Answer, Member};
+use crate::membership::{Answer, LogEnd, Member};
 use crate::state::ClusterState;
 use crate::store::log::{LogEntry, LogFile, LogId};
 
@@ -176,7 +176,11 @@ impl Survivor {
 
     /// The other members.
     pub fn others(&self) -> Vec<Member> {
-        let others = self.membership.nodes().filter(|(raft_id, _)| **raft_id != self.raft_id());
+        self.others_in(&self.membership)
+    }
+
+    fn others_in(&self, membership: &types::Membership) -> Vec<Member> {
+        let others = membership.nodes().filter(|(raft_id, _)| **raft_id != self.raft_id());
         let member = |(raft_id, member): (&u64, &types::Member)| Member {
             raft_id: *raft_id,
             id: member.configured_id,
@@ -188,26 +192,41 @@ impl Survivor {
         others
     }
 
-    /// Asks the other members what they have.
+    /// Asks the other members what they have. That includes those that were added while this node was away, if another
+    /// one names them.
     pub fn ask_others(&self) -> BoxFuture<'_, Vec<(Member, Answer)>> {
-        Box::pin(join_all(self.others().into_iter().map(|member| async move {
-            let answer = self.ask(&member).await;
-            (member, answer.unwrap_or_else(Answer::Silent))
-        })))
+        Box::pin(async move {
+            let (mut answers, mut unasked) = (Vec::<(Member, Answer)>::new(), self.others());
+            while !unasked.is_empty() {
+                let asked = join_all(unasked.iter().map(|member| self.ask(member))).await;
+                let mut named = BTreeMap::new();
+                for (member, asked) in unasked.into_iter().zip(asked) {
+                    let (answer, others) = asked.unwrap_or_else(|cause| (Answer::Silent(cause), Vec::new()));
+                    named.extend(others.into_iter().map(|other| (other.raft_id, other)));
+                    answers.push((member, answer));
+                }
+                named.retain(|raft_id, _| answers.iter().all(|(member, _)| member.raft_id != *raft_id));
+                unasked = named.into_values().collect();
+            }
+            answers
+        })
     }
 
-    async fn ask(&self, member: &Member) -> Result<Answer, String> {
+    /// What a member has, and the members that it knows.
+    async fn ask(&self, member: &Member) -> Result<(Answer, Vec<Member>), String> {
         let mut peer = self.network.peer(&member.address, Purpose::Control);
         let asking = peer.identify(v1::IdentifyRequest { cluster: self.identity.name().to_owned() });
         let answer = time::timeout(RESPONSE_TIMEOUT, asking).await.map_err(|_elapsed| "no answer".to_owned())?;
         let answer = answer.map_err(|status| status.message().to_owned())?.into_inner();
         let own = self.cluster_uuid();
         if cluster_uuid::continues(&answer.cluster_uuid, &own) {
-            return Ok(Answer::Recovered);
+            return Ok((Answer::Recovered, Vec::new()));
         }
         if answer.cluster_uuid[..] != own || answer.raft_id != member.raft_id {
-            return Ok(Answer::Emptied);
+            return Ok((Answer::Emptied, Vec::new()));
         }
+        let membership = wire::read_membership(&answer.newest_membership.unwrap_or_default());
+        let membership = membership.map_err(|error| error.to_string())?;
         // A pre-vote changes nothing there, and the answer names the last entry of the node's log.
         let request = v1::VoteRequest {
             envelope: Some(self.identity.envelope(member.raft_id)),
@@ -219,7 +238,9 @@ impl Survivor {
         let answer =
             time::timeout(RESPONSE_TIMEOUT, peer.vote(request)).await.map_err(|_elapsed| "no answer".to_owned())?;
         let last = answer.map_err(|status| status.message().to_owned())?.into_inner().last_log_id;
-        Ok(Answer::Member(last.map(|id| wire::read_log_id(&id).into())))
+        let last = last.map(|id| wire::read_log_id(&id).into());
+        let voters = membership.get_joint_config().clone();
+        Ok((Answer::Member(LogEnd { last, voters }), self.others_in(&membership)))
     }
 
     /// Makes this node the only member of the `cluster` with [that uuid](Self::uuid_after). Durable when

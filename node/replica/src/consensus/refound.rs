@@ -19,7 +19,7 @@ use crate::store::log::{LogFile, LogId};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The other listed nodes that are running and have data.
+/// The other listed nodes that are running and have databases. A witness has none.
 pub fn nodes_with_data(options: &ConsensusOptions) -> BoxFuture<'_, Vec<ConfiguredNode>> {
     Box::pin(ask_others(options))
 }
@@ -30,8 +30,8 @@ async fn ask_others(options: &ConsensusOptions) -> Vec<ConfiguredNode> {
         let credentials = ChannelOptions::with_credentials(options.credentials.clone());
         let mut peer = PeerClient::new(Channel::new(&Address::Tcp(node.address.clone()), credentials));
         let asking = peer.identify(v1::IdentifyRequest { cluster: options.cluster.clone() });
-        let answer = time::timeout(RESPONSE_TIMEOUT, asking).await.ok()?.ok()?;
-        (!answer.into_inner().empty).then(|| node.clone())
+        let answer = time::timeout(RESPONSE_TIMEOUT, asking).await.ok()?.ok()?.into_inner();
+        (!answer.empty && !answer.witness).then(|| node.clone())
     });
     join_all(asked).await.into_iter().flatten().collect()
 }

@@ -13,6 +13,7 @@ use seawall_host::probe::{mutant, sometimes};
 use seawall_host::task::{self, OwnedTask};
 use seawall_host::time::Instant;
 use seawall_proto::MAX_MESSAGE_BYTES;
+use seawall_proto::node_name::{is_machine_id, own_name};
 use seawall_proto::v1::peer_server::PeerServer;
 use tonic::service::Routes;
 
@@ -113,10 +114,8 @@ pub enum StartError {
     LogMissing(PathBuf),
     /// The directory belongs to a removed node.
     #[error(
-        "{directory} belonged to node {id}, which was removed from the cluster, and cannot be used again: to bring the \
-         node back, empty the directory, start it, and add it: to `machines` if you use `seawall run`, \
-         otherwise with `seawall cluster add-node {id} ADDRESS`",
-        directory = .directory.display()
+        "{directory} belonged to {name}, which was removed from the cluster, and cannot be used again: {advice}",
+        directory = .directory.display(), name = own_name(*id), advice = how_to_return(*id)
     )]
     Removed {
         /// The data directory.
@@ -126,10 +125,8 @@ pub enum StartError {
     },
     /// The directory is older than a recovery of the cluster on another node.
     #[error(
-        "{why}, so its data directory {directory} cannot be used again: to bring the node back, empty the directory, \
-         start it, and add it: to `machines` if you use `seawall run`, \
-         otherwise with `seawall cluster add-node {id} ADDRESS`",
-        why = Dismissal::Recovered.of(*id), directory = .directory.display()
+        "{why}, so its data directory {directory} cannot be used again: {advice}",
+        why = Dismissal::Recovered.of(*id), directory = .directory.display(), advice = how_to_return(*id)
     )]
     LeftBehind {
         /// The data directory.
@@ -397,9 +394,9 @@ impl Consensus {
         if let Some(handed) = handed {
             if handed {
                 sometimes("leadership handed over");
-                tracing::info!("another node leads now");
+                tracing::debug!("another node leads now");
             } else {
-                tracing::info!("no other node took over: another one will lead once a majority runs");
+                tracing::debug!("no other node took over: another one will lead once a majority runs");
             }
         }
         if let Err(error) = self.raft.shutdown().await {
@@ -426,6 +423,17 @@ pub(super) async fn refuse_dismissed(data_dir: &Path, id: u64) -> Result<(), Sta
             Err(StartError::Removed { directory, id })
         }
         Some(Dismissal::Recovered) => Err(StartError::LeftBehind { directory, id }),
+    }
+}
+
+/// How the node with this id becomes a member again.
+fn how_to_return(id: u64) -> String {
+    if is_machine_id(id) {
+        "to bring it back, empty the directory, list it in `machines` on all machines, and start it".to_owned()
+    } else {
+        format!(
+            "to bring the node back, empty the directory, start it, and add it with `seawall cluster add-node {id} ADDRESS`"
+        )
     }
 }
 

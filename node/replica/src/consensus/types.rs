@@ -3,6 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
+use seawall_proto::node_name::NodeName;
 use seawall_proto::v1;
 
 use super::runtime::HostRuntime;
@@ -41,9 +42,16 @@ pub struct Member {
     pub witness: bool,
 }
 
+impl Member {
+    /// What people call it.
+    pub fn name(&self) -> NodeName<'_> {
+        NodeName::new(self.configured_id, &self.address)
+    }
+}
+
 impl fmt::Display for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "node {} at {}", self.configured_id, self.address)
+        self.name().fmt(f)
     }
 }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use openraft::ServerState;
 use seawall_host::probe::{mutant, sometimes};
 use seawall_host::{disk, process, random, time};
+use seawall_proto::node_name::own_name;
 use seawall_proto::{cluster_uuid, v1};
 use tonic::{Code, Status};
 
@@ -56,9 +57,10 @@ pub(super) enum Dismissal {
 impl Dismissal {
     /// A message about `node`.
     pub(super) fn of(self, node: u64) -> String {
+        let node = own_name(node);
         match self {
-            Self::Removed => format!("node {node} was removed from the cluster"),
-            Self::Recovered => format!("the cluster was recovered without node {node}"),
+            Self::Removed => format!("{node} was removed from the cluster"),
+            Self::Recovered => format!("the cluster was recovered without {node}"),
         }
     }
 }

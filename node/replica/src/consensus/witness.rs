@@ -67,7 +67,7 @@ pub(super) async fn transfer_leadership(raft: Raft, live: Arc<LiveState>, own: u
         match leader_transfer::up_to_date_successor(&raft, own) {
             Some(successor) if leader_transfer::to(&raft, &live, own, successor).await => {
                 sometimes("leadership handed over by a witness");
-                tracing::info!("led until another node had the whole log");
+                tracing::debug!("led until another node had the whole log");
             }
             _ => time::sleep(TRANSFER_INTERVAL).await,
         }
@@ -119,17 +119,22 @@ pub(super) async fn demote_absent_voters(
         if now.state != ServerState::Leader || !is_stuck || !is_majority || is_changing {
             continue;
         }
-        let id = membership.get_node(&member).map_or(0, |member| member.configured_id);
+        let lagging = membership.get_node(&member).cloned().unwrap_or_default();
+        let name = lagging.name().short();
+        let then = if lagging.name().is_machine() {
+            "then it gets its vote back".to_owned()
+        } else {
+            format!("then give it its vote (`seawall cluster promote {}`)", lagging.configured_id)
+        };
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *membership.log_id() };
         let without = ChangeMembers::RemoveVoters(BTreeSet::from([member]));
         match raft.change_membership_if(without, true, [unchanged]).await {
             Ok(_) => tracing::warn!(
-                "node {id} lacks more than the witness can keep for it, and has no vote any more. It copies the \
-                 databases from the other nodes when it can; then give it its vote (`seawall cluster promote {id}`; \
-                 with `machines`, it gets it by itself)"
+                "{name} lacks more than the witness can keep for it, and has no vote any more. It copies the databases \
+                 from the others when it can; {then}"
             ),
             Err(error) => {
-                tracing::warn!(%error, "cannot take the vote of node {id} yet, which lacks too much of the log")
+                tracing::warn!(%error, "cannot take the vote of {name} yet, which lacks too much of the log")
             }
         }
     }

@@ -20,11 +20,14 @@ pub fn wanted(node: &NewNode, member: Option<(&Member, bool)>, answers: &Newcome
     }
 }
 
-/// The goals that remove the members which are not on the list in force. That is the list that all nodes on it have;
-/// while it is being changed on one machine after another, there is none. `lists` are those of the members that answer,
-/// by id.
+/// The goals that remove the members which are not on the list in force. That is the list that all nodes on it have,
+/// and two members at least: a mistake in one file must remove nobody. While a list is being changed on one machine
+/// after another, there is none. `lists` are those of the members that answer, by id.
 pub fn unwanted(members: &[Member], lists: &BTreeMap<u64, BTreeSet<u64>>) -> Vec<Goal> {
-    let agreed = |list: &&BTreeSet<u64>| !list.is_empty() && list.iter().all(|id| lists.get(id) == Some(*list));
+    let is_confirmed = |list: &BTreeSet<u64>| lists.values().filter(|other| *other == list).count() >= 2;
+    let agreed = |list: &&BTreeSet<u64>| {
+        !list.is_empty() && is_confirmed(list) && list.iter().all(|id| lists.get(id) == Some(*list))
+    };
     let in_force: BTreeSet<&BTreeSet<u64>> = lists.values().filter(agreed).collect();
     // Two lists without a common node can both be agreed on, and nobody can tell which one is meant.
     let (Some(list), 1) = (in_force.first(), in_force.len()) else { return Vec::new() };
@@ -83,8 +86,11 @@ mod tests {
         assert_eq!(goes(&[(1, &[1, 2]), (2, &[1, 2])]), [3]);
         // One of those that stay does not answer.
         assert!(goes(&[(1, &[1, 2]), (3, all)]).is_empty());
-        assert_eq!(goes(&[(1, &[1]), (2, all), (3, all)]), [2, 3]);
-        assert!(goes(&[(1, &[1]), (2, &[2, 3]), (3, &[2, 3])]).is_empty());
+        // One file alone removes nobody.
+        assert!(goes(&[(1, &[1]), (2, all), (3, all)]).is_empty());
+        assert!(goes(&[(1, &[1])]).is_empty());
+        assert_eq!(goes(&[(1, &[1]), (2, &[1]), (3, all)]), [2, 3]);
+        assert!(goes(&[(1, &[1, 2]), (2, &[1, 2]), (3, &[3, 4]), (4, &[3, 4])]).is_empty());
         assert!(goes(&[(1, &[]), (2, &[]), (3, &[])]).is_empty());
     }
 }

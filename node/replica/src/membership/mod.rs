@@ -19,6 +19,6 @@ pub use listing::{Listed, differences};
 pub use operation_lock::{Conflict, OperationLock};
 pub use outlook::outlook;
 pub use plan::{Decision, Step, decide};
-pub use recovery::{Answer, objection};
+pub use recovery::{Answer, LogEnd, objection};
 pub use shortfall::{DatabaseNeed, ReportedDatabase, Shortfall, shortfall};
 pub use view::{Member, MemberView, MembershipView, Newcomer, majority, no_majority};

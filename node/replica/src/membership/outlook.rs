@@ -13,6 +13,10 @@ pub fn outlook(view: &MembershipView, bytes: u64) -> Vec<String> {
         0 => format!("none of the {answer} voters that answer may fail: {} are needed", majority(voters)),
         _ => format!("{spare} of the {answer} voters that answer may fail: {} are needed", majority(voters)),
     }];
+    // Machines join and leave by their list, not by commands.
+    if view.members.iter().any(|one| one.member.name().is_machine()) {
+        return lines;
+    }
     lines.push(format!("add-node copies about {} of images and the log after them", size(bytes)));
     for member in &view.members {
         let id = member.member.id;

@@ -10,16 +10,38 @@ use crate::store::log::LogId;
 pub enum Answer {
     /// It does not answer, for this reason.
     Silent(String),
-    /// It is still a member, with this last log entry.
-    Member(Option<LogId>),
+    /// It is still a member.
+    Member(LogEnd),
     /// It has another data directory now, with nothing of this cluster.
     Emptied,
     /// The cluster was already recovered, and the node belongs to the recovered one.
     Recovered,
 }
 
-/// Why the cluster must not be recovered from the node `own`, whose log ends with `last`; `None` if nothing that this
-/// node can see speaks against it. `voters` is one set, or two during a joint change.
+/// What decides whether a member can be elected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogEnd {
+    /// The last entry of its log.
+    pub last: Option<LogId>,
+    /// The voters according to its log, by Raft id: one set, or two during a joint change. Members that have missed a
+    /// change disagree about them.
+    pub voters: Vec<BTreeSet<u64>>,
+}
+
+/// Whether one of the `running` members can be elected. That takes a majority of the voters that it knows, and none
+/// of them votes for a shorter log than its own: section 5.4.1 of the Raft paper.
+fn is_leader_possible(running: &[(u64, &LogEnd)]) -> bool {
+    running.iter().any(|(candidate, own)| {
+        let votes = |set: &BTreeSet<u64>| {
+            running.iter().filter(|(voter, theirs)| set.contains(voter) && theirs.last <= own.last).count()
+        };
+        own.voters.iter().any(|set| set.contains(candidate))
+            && own.voters.iter().all(|set| votes(set) >= majority(set.len()))
+    })
+}
+
+/// Why the cluster must not be recovered from the node `own`, whose log ends with `last` and has these `voters`; `None`
+/// if nothing that this node can see speaks against it.
 pub fn objection(own: u64, last: LogId, voters: &[BTreeSet<u64>], others: &[(Member, Answer)]) -> Option<String> {
     if let Some((member, _)) = others.iter().find(|(_, answer)| *answer == Answer::Recovered) {
         return Some(format!(
@@ -27,15 +49,17 @@ pub fn objection(own: u64, last: LogId, voters: &[BTreeSet<u64>], others: &[(Mem
              add it (`seawall cluster add-node`)"
         ));
     }
-    let lives = |id: &u64| {
-        *id == own || others.iter().any(|(member, answer)| member.raft_id == *id && matches!(answer, Answer::Member(_)))
-    };
-    if voters.iter().all(|set| set.iter().filter(|id| lives(id)).count() >= majority(set.len())) {
+    let end = LogEnd { last: Some(last), voters: voters.to_vec() };
+    let running = others.iter().filter_map(|(member, answer)| match answer {
+        Answer::Member(end) => Some((member.raft_id, end)),
+        _ => None,
+    });
+    if is_leader_possible(&running.chain([(own, &end)]).collect::<Vec<_>>()) {
         return Some("there is a majority as soon as this node is started: no recovery is needed".to_owned());
     }
     let ends = others.iter().filter_map(|(member, answer)| match answer {
         // Nothing can be recovered from a witness.
-        Answer::Member(Some(end)) if !member.witness => Some((member, *end)),
+        Answer::Member(LogEnd { last: Some(end), .. }) if !member.witness => Some((member, *end)),
         _ => None,
     });
     let (member, furthest) = ends.max_by_key(|(_, end)| *end)?;
@@ -62,7 +86,22 @@ mod tests {
     }
 
     fn ends(term: u64, index: u64) -> Answer {
-        Answer::Member(Some(LogId { term, node: 1, index }))
+        ends_with_voters(term, index, &[&[1, 2, 3, 4, 5]])
+    }
+
+    fn ends_with_voters(term: u64, index: u64, voters: &[&[u64]]) -> Answer {
+        let voters = voters.iter().map(|set| set.iter().copied().collect()).collect();
+        Answer::Member(LogEnd { last: Some(LogId { term, node: 1, index }), voters })
+    }
+
+    #[test]
+    fn the_voters_of_the_longest_log_say_whether_a_leader_is_possible() {
+        // Node 1 has missed that it lost its vote. Nodes 2 and 5 answer, and 5 is the witness.
+        let with = |voters: &[&[u64]]| asked(&[(2, ends(3, 60)), (5, ends_with_voters(3, 99, voters))]);
+        assert_eq!(with(&[&[2, 3, 4, 5]]), None);
+        assert_eq!(with(&[&[1, 2, 3, 4, 5], &[2, 3, 4, 5]]), None, "a joint change needs both majorities");
+        assert_eq!(with(&[&[1, 2]]), None, "the longest log has no vote, and the others are too few");
+        assert!(with(&[&[1, 2, 3, 4, 5]]).is_some() && with(&[&[2, 3, 5]]).is_some());
     }
 
     #[test]

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use seawall_proto::node_name::NodeName;
+
 use super::exposed::Exposed;
 
 /// How many voters are a majority.
@@ -11,13 +13,13 @@ pub const fn majority(voters: usize) -> usize {
 }
 
 /// What is wrong, and what to do, if so many of the `voters` are silent that no majority is left.
-pub fn no_majority(voters: usize, silent: &[u64]) -> String {
-    let silent: Vec<String> = silent.iter().map(ToString::to_string).collect();
+pub fn no_majority(voters: usize, silent: &[NodeName<'_>]) -> String {
     format!(
-        "no majority: {} of {voters} nodes answer and {} are needed, so nothing is acknowledged; bring back node {}",
+        "no majority: {} of {voters} {} answer and {} are needed, so nothing is acknowledged; bring back {}",
         voters - silent.len(),
+        NodeName::kind(silent),
         majority(voters),
-        silent.join(" or ")
+        NodeName::any_of(silent)
     )
 }
 
@@ -34,9 +36,16 @@ pub struct Member {
     pub witness: bool,
 }
 
+impl Member {
+    /// What people call it.
+    pub fn name(&self) -> NodeName<'_> {
+        NodeName::new(self.id, &self.address)
+    }
+}
+
 impl fmt::Display for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "node {} at {}", self.id, self.address)
+        self.name().fmt(f)
     }
 }
 
@@ -165,7 +174,7 @@ impl MembershipView {
     /// Lists those of `nodes` that do not answer, for messages.
     pub fn silent(&self, nodes: &BTreeSet<u64>) -> String {
         let silent = self.members.iter().filter(|view| nodes.contains(&view.member.raft_id) && !view.reachable);
-        silent.map(|view| format!("node {}", view.member.id)).collect::<Vec<_>>().join(" and ")
+        silent.map(|view| view.member.name().short()).collect::<Vec<_>>().join(" and ")
     }
 
     fn count(&self, nodes: &BTreeSet<u64>, counts: impl Fn(&MemberView) -> bool) -> usize {

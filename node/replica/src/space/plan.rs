@@ -83,6 +83,11 @@ impl NodeSpace {
 }
 
 impl FreeSpace {
+    /// How much of the reserve the first copy of a database may use for a moment. The rest is for the log.
+    pub fn lendable(self) -> u64 {
+        self.reserve / 4 * 3
+    }
+
     /// Whether new data may be accepted, or, after a shortage (`was_lacking`), may be accepted again.
     fn is_enough(self, was_lacking: bool) -> bool {
         let margin = if was_lacking { self.reserve >> MARGIN_SHIFT } else { 0 };

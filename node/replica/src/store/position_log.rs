@@ -95,7 +95,7 @@ impl PositionLog {
         let mut written = take_marker(data_dir).await?;
         if written.is_none() && disk::exists(&directory).await? && !mutant("position-log-not-rebuilt") {
             sometimes("position log rebuilt after an unclean stop");
-            tracing::info!(path = %directory.display(), "the node did not stop cleanly: rebuilding the position log");
+            tracing::info!(path = %directory.display(), "Seawall did not stop cleanly: rebuilding an index");
             disk::remove_directory(&directory).await?;
         }
         let kv = match open_unheld(&directory, open).await.and_then(|kv| check_mark(kv, written, &directory)) {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use seawall_host::probe::mutant;
 use seawall_host::time::UnixMillis;
+use seawall_proto::node_name::NodeName;
 use seawall_proto::v1::{ConfiguredDestination, DatabaseStatus, DestinationStatus, GetStatusResponse};
 
 use super::problem::Verdict::{AtRisk, NotSafe, Safe};
@@ -51,10 +52,15 @@ pub(super) fn of_destinations(
         } else {
             let ConfiguredDestination { name, node, .. } = destination;
             let what = format!("nothing is uploaded to {name}");
+            let name_of = |id: u64| {
+                let node = status.nodes.iter().find(|node| node.id == id);
+                NodeName::new(id, node.map_or("", |node| &node.address)).short()
+            };
             let advice = format!(
-                "node {node} has this destination, but the leader, node {}, does not; give every machine the same \
-                 `destinations`, and reload them",
-                status.leader
+                "{} has this destination, but the leader, {}, does not; give every machine the same `destinations`, \
+                 and reload them",
+                name_of(*node),
+                name_of(status.leader)
             );
             problems.push(Problem::new(NotSafe, &about_uploads(name), &what, &advice));
         }

@@ -1,6 +1,7 @@
 //! The health of the cluster and its nodes.
 
 use indicatif::BinaryBytes;
+use seawall_proto::node_name::NodeName;
 use seawall_proto::v1::{GetStatusResponse, NodeStatus};
 
 use super::CLUSTER;
@@ -23,7 +24,7 @@ pub(super) fn of_machines(status: &GetStatusResponse) -> Vec<Problem> {
     let silent = status.nodes.iter().filter(|node| !node.reachable);
     let mut problems: Vec<Problem> = silent
         .map(|node| {
-            let what = format!("node {} at {} does not answer", node.id, node.address);
+            let what = format!("{} does not answer", NodeName::new(node.id, &node.address));
             let since = (node.silent_ms > 0).then(|| before(status.time_ms, node.silent_ms));
             Problem::new(AtRisk, &format!("node/{}", node.id), &what, "start it again, or check its network")
                 .since(since)
@@ -33,7 +34,7 @@ pub(super) fn of_machines(status: &GetStatusResponse) -> Vec<Problem> {
     if !absent.is_empty() {
         let (machine, has) = if absent.len() == 1 { ("machine", "has") } else { ("machines", "have") };
         let what = format!("the listed {machine} {} {has} no copy of the commits yet", absent.join(" and "));
-        let advice = "start Seawall there, with the same list; if it runs, the leader's log says why it cannot join";
+        let advice = "start Seawall there, with the same list; if it runs, the others' logs say why it cannot join";
         problems.push(Problem::new(AtRisk, "machines-absent", &what, advice).with_parts(&absent));
     }
     problems
@@ -45,11 +46,11 @@ pub(super) fn of_disks(nodes: &[NodeStatus]) -> Vec<Problem> {
         let (about, free, reserve) =
             (format!("disk/{}", node.id), BinaryBytes(node.disk_free), BinaryBytes(node.disk_reserve));
         if node.disk_free <= node.disk_reserve {
-            let what = format!("disk full on node {}", node.id);
+            let what = format!("disk full on {}", NodeName::new(node.id, &node.address).short());
             let advice = format!("{free} left, {reserve} must stay free; free some space, or raise disk.budget");
             Some(Problem::new(AtRisk, &about, &what, &advice).with_parts(&["low", "full"]))
         } else if node.disk_free / 2 < node.disk_reserve {
-            let what = format!("disk almost full on node {}", node.id);
+            let what = format!("disk almost full on {}", NodeName::new(node.id, &node.address).short());
             let advice =
                 format!("{free} left; below {reserve}, it takes no new commits; free some space, or raise disk.budget");
             Some(Problem::new(AtRisk, &about, &what, &advice).with_parts(&["low"]))

@@ -143,7 +143,7 @@ fn what_is_not_safe_comes_before_what_is_at_risk() {
         "verification found a problem with `app` at s3: damaged; `seawall verify` shows what can still be restored",
         "node 2 at h2:7400 does not answer: start it again, or check its network",
         "the listed machine h4:7400 has no copy of the commits yet: start Seawall there, with the same list; if it \
-         runs, the leader's log says why it cannot join",
+         runs, the others' logs say why it cannot join",
         "disk full on node 3: 512.00 KiB left, 1.00 MiB must stay free; free some space, or raise disk.budget",
         "disk almost full on node 1: 1.50 MiB left; below 1.00 MiB, it takes no new commits; free some space, or \
          raise disk.budget",

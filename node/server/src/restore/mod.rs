@@ -50,7 +50,7 @@ pub use source::{
     ByteStream, GenerationSummary, Listing, PartRead, RestoreSource, SearchScope, SourceError, SourceObject,
 };
 pub use source_url::{InvalidLocation, InvalidSource, LocationUrl, SourceUrl};
-pub use target::TargetError;
+pub use target::{TargetError, create_directories_above};
 pub use times::of_state as time_of_state;
 pub use verify::{ChainFault, FaultCause, Finding, Reached, Report, prove_chain, verify};
 

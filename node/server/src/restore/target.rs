@@ -101,9 +101,7 @@ impl Target {
             _ => error.into(),
         })?;
         let file = File::open(&temporary, OpenMode::OpenOrCreate).await?;
-        if force {
-            take_after(path, &temporary).await;
-        }
+        take_after(path, &temporary).await;
         Ok((Self { path: path.to_owned(), temporary, force, locks, _alone: alone }, file))
     }
 
@@ -165,12 +163,32 @@ impl Target {
     }
 }
 
-/// Gives the new file the owner and permissions of the old one.
+/// Creates the directories above a file that is to be restored. Those that root creates belong to the owner of the one
+/// above them.
+///
+/// # Errors
+/// The operating system's.
+pub async fn create_directories_above(file: &Path) -> io::Result<()> {
+    let mut missing = Vec::new();
+    for directory in file.ancestors().skip(1).filter(|directory| !directory.as_os_str().is_empty()) {
+        if disk::exists(directory).await? {
+            break;
+        }
+        missing.push(directory.to_owned());
+    }
+    for directory in missing.into_iter().rev() {
+        disk::create_directories(&directory).await?;
+        task::blocking(move || local::give_to_folder_owner(&directory)).await.map_err(io::Error::other)??;
+    }
+    Ok(())
+}
+
+/// Gives the new file the owner and permissions of the old one, or else the owner of its folder.
 async fn take_after(path: &Path, temporary: &Path) {
     let (old, new) = (path.to_owned(), temporary.to_owned());
     let taken = task::blocking(move || local::take_after(&old, &new)).await;
     if let Err(error) = taken.map_err(io::Error::other).flatten() {
-        tracing::warn!(%error, path = %path.display(), "cannot give the restored file the old file's owner");
+        tracing::warn!(%error, path = %path.display(), "cannot give the restored file to its owner");
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use seawall_host::probe::sometimes;
 use seawall_host::task::{self, OwnedTask};
-use seawall_host::time;
+use seawall_host::time::{self, Instant};
 use seawall_replica::consensus::ClusterSpace;
 use seawall_replica::consensus::Replica;
 use seawall_replica::space::{FreeSpace, Shortage, find_shortage};
@@ -16,6 +16,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// How often to decide again without a request.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// By then, the reports of free space include everything that was written before.
+const TWO_REPORTS: Duration = Duration::from_secs(3);
+const REPORT_POLL: Duration = Duration::from_millis(100);
 /// Bytes that may be proposed and not yet applied, over all streams of a node.
 pub const IN_FLIGHT: usize = 64 << 20;
 
@@ -55,6 +58,14 @@ pub struct Growth {
     pub from: u64,
     /// Its size afterwards.
     pub to: u64,
+}
+
+/// The space that a transaction needs.
+#[derive(Clone, Copy, Debug, Default)]
+struct Need {
+    bytes: u64,
+    /// Bytes that become free again once it is in the image.
+    returned: u64,
 }
 
 impl std::error::Error for NoSpace {}
@@ -138,11 +149,12 @@ impl State {
         self.admitted - known.counted
     }
 
-    /// Who lacks space for `wanted` more bytes.
-    fn judge(&mut self, space: &ClusterSpace, written: u64, wanted: u64) -> Option<Shortage> {
+    /// Who lacks space for that `need`.
+    fn judge(&mut self, space: &ClusterSpace, written: u64, need: Need) -> Option<Shortage> {
         self.reported.retain(|who, _| who.is_none_or(|id| space.others.contains_key(&id)));
         let mut rest = |who, free_space: FreeSpace, number| {
             let since = self.since(who, number, written);
+            let wanted = need.bytes.saturating_sub(need.returned.min(free_space.lendable()));
             FreeSpace { free: free_space.free.saturating_sub(since).saturating_sub(wanted), ..free_space }
         };
         let own = rest(None, space.own.value.free_space(), space.own.number);
@@ -182,6 +194,36 @@ impl Admission {
     /// # Errors
     /// [`NoSpace`].
     pub async fn admit(&self, bytes: usize, growth: Growth, transaction: Option<u64>) -> Result<Admitted, NoSpace> {
+        self.admit_needing(bytes, growth, transaction, 0).await
+    }
+
+    /// The same for a later part of a transaction, of which `arrived` bytes are in the log already.
+    ///
+    /// A refusal wastes all of them. So it waits for new reports first: the last ones may count those bytes twice.
+    ///
+    /// A new database is in the log and in its image for a moment, and may borrow from the reserve for that. Otherwise,
+    /// a database that has grown on a disk would not fit on an empty one of the same size.
+    ///
+    /// # Errors
+    /// [`NoSpace`].
+    pub async fn admit_later_part(&self, bytes: usize, growth: Growth, arrived: u64) -> Result<Admitted, NoSpace> {
+        let returned = if growth.from == 0 { arrived } else { 0 };
+        let deadline = Instant::now() + TWO_REPORTS;
+        loop {
+            match self.admit_needing(bytes, growth, None, returned).await {
+                Err(_) if Instant::now() < deadline => time::sleep(REPORT_POLL).await,
+                decided => return decided,
+            }
+        }
+    }
+
+    async fn admit_needing(
+        &self,
+        bytes: usize,
+        growth: Growth,
+        transaction: Option<u64>,
+        returned: u64,
+    ) -> Result<Admitted, NoSpace> {
         let count = bytes.clamp(1, self.most_in_flight);
         let permits = u32::try_from(count).unwrap_or(u32::MAX);
         // The semaphore is never closed.
@@ -200,7 +242,8 @@ impl Admission {
         let wanted = transaction.unwrap_or(0).max(grows_by);
         if wanted > 0 {
             let own = space.own.value;
-            if let Some(shortage) = state.judge(&space, self.written.load(Ordering::Relaxed), wanted) {
+            let need = Need { bytes: wanted, returned };
+            if let Some(shortage) = state.judge(&space, self.written.load(Ordering::Relaxed), need) {
                 // Report the space as it is without that transaction.
                 let others = space.others.values().flatten().map(|report| report.value);
                 let fullest = others.min_by_key(|free_space| free_space.free.saturating_sub(free_space.reserve));
@@ -229,7 +272,7 @@ impl Admission {
     fn decide(&self) -> ClusterSpace {
         let space = self.source.space();
         let mut state = self.state.lock();
-        let shortage = state.judge(&space, self.written.load(Ordering::Relaxed), 0);
+        let shortage = state.judge(&space, self.written.load(Ordering::Relaxed), Need::default());
         let before = std::mem::replace(&mut state.shortage, shortage);
         drop(state);
         if before.is_some() != shortage.is_some() {
@@ -370,6 +413,17 @@ mod tests {
         assert!(admission.admit(1, grown(1, 1), None).await.is_ok());
         assert!(admission.admit(1, grown(1, 200), None).await.is_ok());
         assert!(admission.admit(1, grown(1, 200), None).await.is_err(), "the first one's pages count");
+    }
+
+    #[tokio::test]
+    async fn only_a_new_database_borrows_from_the_reserve_and_only_what_its_log_gives_back() {
+        let fits = async |from: u64, grows_by: u64, arrived: u64| {
+            let (_, admission) = start(space(100 << 20, 40 << 20, &[]), IN_FLIGHT);
+            let growth = Growth { from: from << 20, to: (from + grows_by) << 20 };
+            admission.admit_later_part(1, growth, arrived << 20).await.is_ok()
+        };
+        let cases = [fits(0, 90, 90), fits(0, 91, 91), fits(0, 70, 10), fits(0, 71, 10), fits(1, 61, 61)];
+        assert_eq!(futures::future::join_all(cases).await, [true, false, true, false, false]);
     }
 
     #[tokio::test]

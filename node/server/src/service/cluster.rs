@@ -21,6 +21,7 @@ use seawall_host::probe::mutant;
 use seawall_host::task::{OwnedTask, spawn_owned};
 use seawall_host::time::{self, Instant, UnixMillis};
 use seawall_proto::database_name::{DatabaseName, InvalidDatabaseName};
+use seawall_proto::node_name::NodeName;
 use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1::cluster_client::ClusterClient;
 use seawall_proto::v1::remove_database_response;
@@ -66,6 +67,10 @@ impl Layout {
             voters = cluster.members.iter().map(|member| member.id).collect();
         }
         Self { members, voters, is_formed }
+    }
+
+    fn name_of(&self, id: u64) -> NodeName<'_> {
+        NodeName::new(id, self.members.iter().find(|(member, _)| *member == id).map_or("", |(_, address)| address))
     }
 
     /// Whether a node answers, but votes no more: a voter only says that it is a learner once it has lost its data.
@@ -126,7 +131,8 @@ impl ClusterService {
         v1::cluster_server::ClusterServer::from_arc(Arc::clone(self)).max_encoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    fn channel(&self, address: &str) -> Option<Channel> {
+    /// The connection to another node, with this node's credentials.
+    pub(crate) fn channel(&self, address: &str) -> Option<Channel> {
         let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(address) {
             return Some(channel.clone());
@@ -391,6 +397,7 @@ fn merge(
     own.absent.dedup();
     own.destinations.sort_by_key(|destination| (destination.name.clone(), Some(destination.node) != leader));
     own.destinations.dedup_by(|one, other| one.name == other.name);
+    let lost: Vec<_> = lost.into_iter().map(|id| layout.name_of(id)).collect();
     own.problem = if reachable < needed && own.nodes.iter().any(|node| layout.is_emptied(node)) {
         no_majority_with_data(layout.voters.len(), &lost)
     } else if reachable < needed {
@@ -398,7 +405,10 @@ fn merge(
     } else if !unformed.is_empty() {
         unformed
     } else if leader.is_none() {
-        "no leader: an election is under way; nothing is acknowledged until it is over".to_owned()
+        "no leader: an election is under way; nothing is acknowledged until it is over. If that takes \
+         minutes, start the machines that are down. If they are lost for good, stop one that has the databases, and run \
+         `seawall cluster recover` there"
+            .to_owned()
     } else {
         refused
     };
@@ -406,14 +416,15 @@ fn merge(
 }
 
 /// What is wrong, and what to do, if no majority is left because nodes have lost their data.
-fn no_majority_with_data(voters: usize, lost: &[u64]) -> String {
-    let nodes = lost.iter().map(ToString::to_string).collect::<Vec<_>>().join(" or ");
+fn no_majority_with_data(voters: usize, lost: &[NodeName<'_>]) -> String {
     format!(
-        "no majority: {} of {voters} nodes answer with their data and {} are needed, so nothing is acknowledged; bring \
-         back node {nodes} with its old data directory, or, if that is lost for good, stop a node that has its data, \
-         and run `seawall cluster recover` there",
+        "no majority: {} of {voters} {} answer with their data and {} are needed, so nothing is acknowledged; bring \
+         back {} with its old data directory, or, if that is lost for good, stop one that has its data, and run \
+         `seawall cluster recover` there",
         voters - lost.len(),
+        NodeName::kind(lost),
         majority(voters),
+        NodeName::any_of(lost),
     )
 }
 

@@ -100,7 +100,7 @@ impl RestoreService {
     }
 
     /// Everything that can be restored from. The destinations are listed if the caller wants a `wide` search, and if
-    /// the cluster may lack the newest state. `known` is as in [`Self::own_objects`].
+    /// the cluster may lack the newest state. `known` is as in [`Self::image_object`].
     async fn description(
         &self,
         name: &DatabaseName,
@@ -121,9 +121,10 @@ impl RestoreService {
                 }
             }
         }
-        // After the destinations, so that they have nothing that the cluster has committed since.
+        let image = self.image_object(name, known).await;
+        // After the destinations and the image, so that they have nothing that the cluster has committed since.
         if let Some(view) = self.replica.database(name).filter(|view| view.head.txid > 0) {
-            let objects = self.own_objects(name, &view, wide, known).await;
+            let objects = self.own_objects(name, &view, wide, image);
             let listing = Listing { objects, head_is_stale: stale, ..own_listing(&view, &cluster) };
             listings.insert(0, Named { name: "the cluster".to_owned(), listing });
         }
@@ -131,39 +132,38 @@ impl RestoreService {
         Ok(v1::DescribeResponse { unreachable: unreachable.into_iter().collect(), stale, ..response(merged) })
     }
 
-    /// The objects that this node itself has of a database. If the caller already has the state `known`, the image only
-    /// contains the changes since then.
-    async fn own_objects(
+    /// This node's image of a database. If the caller already has the state `known`, only the changes since then.
+    async fn image_object(&self, name: &DatabaseName, known: Option<Position>) -> Option<SourceObject> {
+        let incarnation = Incarnation(self.replica.database(name)?.head.incarnation);
+        let image = self.images.get(name, incarnation)?;
+        let pin = self.replica.pin(name, "restore", image.status().durable.next());
+        let reader = image.reader(image.status().reading_limit()).await.ok()?;
+        let manifest = reader.manifest();
+        let (last, checksum_after) = (manifest.position.txid, manifest.position.checksum);
+        let known = known.filter(|it| it.txid < last && self.is_state(name, incarnation, *it));
+        let size = u64::from(manifest.page_size.bytes()) * u64::from(manifest.page_count);
+        let changed = known.map(|known| self.records(name, incarnation, known.txid, last));
+        let changed = changed.map_or(u64::MAX, |records| records.iter().map(|record| record.bytes).sum());
+        let level = if known.is_some() { Level::One } else { Level::Snapshot };
+        let first = known.unwrap_or_default().txid.next();
+        let object = ObjectName { level, first, last, start: 0, checksum_after };
+        let object = (last > Txid::NONE).then(|| own_object(object, size.min(changed), manifest.commit_time_ms));
+        pin.advance(last.next());
+        self.described.keep(name, reader, pin);
+        object
+    }
+
+    /// The objects that this node itself has of a database: its `image`, and the log from there on.
+    fn own_objects(
         &self,
         name: &DatabaseName,
         view: &DatabaseView,
         wide: bool,
-        known: Option<Position>,
+        image: Option<SourceObject>,
     ) -> Vec<SourceObject> {
         let incarnation = Incarnation(view.head.incarnation);
-        let mut objects = Vec::new();
-        let mut after = Txid::NONE;
-        if let Some(image) = self.images.get(name, incarnation)
-            && let pin = self.replica.pin(name, "restore", image.status().durable.next())
-            && let Ok(reader) = image.reader(image.status().reading_limit()).await
-        {
-            let manifest = reader.manifest();
-            after = manifest.position.txid;
-            let leads_here = |it: &Position| it.txid < after && self.is_state(name, incarnation, *it);
-            let known = known.filter(leads_here);
-            let size = u64::from(manifest.page_size.bytes()) * u64::from(manifest.page_count);
-            let changed = known.map(|known| self.records(name, incarnation, known.txid, after));
-            let changed = changed.map(|records| records.iter().map(|record| record.bytes).sum());
-            let level = if known.is_some() { Level::One } else { Level::Snapshot };
-            let (first, checksum_after) = (known.unwrap_or_default().txid.next(), manifest.position.checksum);
-            let image = ObjectName { level, first, last: after, start: 0, checksum_after };
-            objects.extend(
-                (after > Txid::NONE)
-                    .then(|| own_object(image, size.min(changed.unwrap_or(u64::MAX)), manifest.commit_time_ms)),
-            );
-            pin.advance(after.next());
-            self.described.keep(name, reader, pin);
-        }
+        let mut after = image.as_ref().map_or(Txid::NONE, |image| image.name.last);
+        let mut objects = Vec::from_iter(image);
         if wide {
             // Folded transactions may not be at the destinations yet, and a restore of an older state may need them.
             let uploaded = view.destinations.values();

@@ -80,7 +80,7 @@ pub(super) struct Repairer<'a> {
     /// The destination's number.
     pub(super) number: usize,
     pub(super) incarnation: Incarnation,
-    /// As [`Expected::inherited`](super::expected::Expected::inherited).
+    /// Up to this txid, the destination may have other states than the log.
     pub(super) inherited: Txid,
 }
 

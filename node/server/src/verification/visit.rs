@@ -91,12 +91,15 @@ pub(super) async fn verify(
         inner: DestinationSource::new(Arc::clone(&named.destination), database.clone()),
         pace: Arc::clone(&context.destinations[number].pace),
     };
+    // A file that has replaced another machine's state may have used that machine's txids for other commits.
+    let joined = view.generation.ancestry.iter().filter(|_| view.generation.is_inherited);
+    let inherited = joined.map(|ancestor| Txid(ancestor.txid)).fold(expected.inherited, Txid::max);
     let mut visit = Visit {
         context,
         database,
         number,
         source: &source,
-        repairer: Repairer { context, database, number, incarnation, inherited: expected.inherited },
+        repairer: Repairer { context, database, number, incarnation, inherited },
         start: None,
         expected,
         objects: Vec::new(),

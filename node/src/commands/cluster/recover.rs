@@ -11,6 +11,7 @@ use clap::Args;
 use indicatif::BinaryBytes;
 use schemars::JsonSchema;
 use seawall_host::{local, task};
+use seawall_proto::node_name::{NodeName, own_name};
 use seawall_replica::consensus::{ConfiguredNode, ConsensusOptions, RecoverError, Survivor, nodes_with_data, refound};
 use seawall_replica::membership::{Answer, Member, objection};
 use seawall_server::security::open_node;
@@ -129,7 +130,10 @@ impl RecoverArgs {
             return print_json(&RecoveryView::new(&config, "already", Vec::new()));
         }
         if others.is_empty() {
-            return print(&format!("already: node {} is the only member of the cluster {name}: start it", config.id));
+            return print(&format!(
+                "already: {} is the only member of the cluster {name}: start it",
+                own_name(config.id)
+            ));
         }
         if self.from_destinations {
             return Err(CommandError::failure(format!(
@@ -187,8 +191,9 @@ impl RecoverArgs {
         }
         if let Some(ConfiguredNode { id, address }) = nodes_with_data(&options).await.first() {
             return Err(CommandError::failure(format!(
-                "not recovered: node {id} at {address} still has data of the cluster. If there is no majority, stop \
-                 that node, and recover the cluster there, without --from-destinations"
+                "not recovered: {} still has data of the cluster. If there is no majority, stop Seawall there, and \
+                 recover the cluster there, without --from-destinations",
+                NodeName::new(*id, address)
             )));
         }
         let identities = read_identities(self.identity.as_deref()).await?;
@@ -227,8 +232,8 @@ impl RecoverArgs {
         } else {
             "add others with empty data directories (`seawall cluster add-node`, then `promote`)"
         };
-        let (id, name) = (config.id, &config.cluster_name);
-        print(&format!("done: node {id} is the only member of the cluster {name}. Start it, and {next}"))
+        let (own, name) = (own_name(config.id), &config.cluster_name);
+        print(&format!("done: {own} is the only member of the cluster {name}. Start it, and {next}"))
     }
 }
 
@@ -249,12 +254,18 @@ fn show(
 ) -> Result<(), CommandError> {
     let last = survivor.last();
     print(&format!(
-        "node {} of the cluster {}: its log ends with entry {} of term {}",
-        config.id, config.cluster_name, last.index, last.term
+        "{} of the cluster {}: its log ends with entry {} of term {}",
+        own_name(config.id),
+        config.cluster_name,
+        last.index,
+        last.term
     ))?;
     for (member, answer) in answers {
         print(&match answer {
             Answer::Silent(cause) => format!("{member}: {cause}"),
+            Answer::Member(_) if member.witness => {
+                format!("{member}: still running, but a witness has no databases; it will be refused")
+            }
             Answer::Member(_) => {
                 format!("{member}: still running, but has nothing that this node lacks; it will be refused")
             }

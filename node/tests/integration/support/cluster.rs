@@ -36,6 +36,8 @@ pub struct Cluster {
     databases: Vec<(PathBuf, String)>,
     /// Further entries of the agent's `dbs`.
     pub searches: Vec<String>,
+    /// Further lines of the agent's configuration.
+    pub agent_keys: &'static str,
     security: Option<Security>,
 }
 
@@ -69,6 +71,7 @@ impl Cluster {
             agent: None,
             databases: Vec::new(),
             searches: Vec::new(),
+            agent_keys: "",
             security: None,
         }
     }
@@ -276,7 +279,7 @@ impl Cluster {
         );
         let security = self.security.as_ref().map(|security| security.agent.clone()).unwrap_or_default();
         let config = self.path("agent.yml");
-        fs::write(&config, format!("{security}{yaml}")).unwrap();
+        fs::write(&config, format!("{security}{yaml}{}", self.agent_keys)).unwrap();
         self.agent = Some(self.spawn("agent", &["agent", "--config", config.to_str().unwrap()], arguments));
     }
 

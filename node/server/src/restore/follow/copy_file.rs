@@ -17,7 +17,7 @@ use seawall_proto::checksum::Checksum;
 use seawall_proto::position::{PageNumber, PageSize};
 
 use super::super::apply::PageFile;
-use super::first_page::{FirstPage, schema_cookie};
+use super::first_page::{FirstPage, is_incremental, schema_cookie};
 
 /// Bytes of pages to collect before passing them to SQLite.
 const GATHERED_BYTES: usize = 16 << 20;
@@ -227,8 +227,8 @@ impl Database {
         connection.query_row("PRAGMA wal_autocheckpoint = 0", [], |_| Ok(()))?;
         connection.query_row(&format!("PRAGMA journal_size_limit = {LONG_WAL_BYTES}"), [], |_| Ok(()))?;
         // As `FirstPage` has it.
-        if connection.query_row("PRAGMA auto_vacuum", [], |row| row.get::<_, i64>(0))? == 1 {
-            connection.execute_batch("PRAGMA auto_vacuum = INCREMENTAL")?;
+        if connection.query_row("PRAGMA freelist_count", [], |row| row.get::<_, i64>(0))? > 0 {
+            stop_vacuuming(&connection)?;
         }
         let transaction = connection.unchecked_transaction()?;
         let found = read(&transaction)?;
@@ -257,6 +257,10 @@ impl Database {
 
     /// Writes the first page, if it changed, truncates the database if it got smaller, and commits.
     fn commit(&mut self, first: Option<&[u8]>, (before, after): (u32, u32)) -> Result<(), CopyError> {
+        // SQLite has read the setting when the transaction began.
+        if first.is_some_and(is_incremental) {
+            stop_vacuuming(&self.connection)?;
+        }
         // A row without data truncates the database from that page on. It is all one statement, because a second one
         // would read the new schema through SQLite's cache of the old pages.
         let end = "INSERT INTO sqlite_dbpage (pgno, data)
@@ -287,6 +291,15 @@ impl Database {
         }
         Ok(())
     }
+}
+
+/// Keeps SQLite from moving pages of the copy with each commit.
+fn stop_vacuuming(connection: &Connection) -> rusqlite::Result<()> {
+    const FULL: i64 = 1;
+    if connection.query_row("PRAGMA auto_vacuum", [], |row| row.get::<_, i64>(0))? == FULL {
+        connection.execute_batch("PRAGMA auto_vacuum = INCREMENTAL")?;
+    }
+    Ok(())
 }
 
 fn version(connection: &Connection) -> rusqlite::Result<i64> {

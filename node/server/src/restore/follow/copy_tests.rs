@@ -10,6 +10,7 @@ use super::super::super::memory_source::MemorySource;
 use super::super::super::options::RestoreOptions;
 use super::super::super::outcome::Silent;
 use super::super::super::run::restore_copy;
+use super::super::first_page::is_incremental;
 use super::*;
 
 fn pages(connection: &Connection) -> BTreeMap<u32, Vec<u8>> {
@@ -95,6 +96,7 @@ fn compare(reader: &Connection, copy: &LiveCopy<'_>, application: &Application) 
     let shown = copy.shown().unwrap();
     assert_eq!(shown.position, newest);
     let first = shown.first_page.to_source(&found[&1]).unwrap();
+    assert_eq!(is_incremental(&found[&1]), is_incremental(&first), "`auto_vacuum` at txid {}", newest.txid);
     found.insert(1, first);
     assert!(found == application.history.states.last().unwrap().pages, "txid {}", newest.txid);
     let check: String = reader.query_row("PRAGMA integrity_check", [], |row| row.get(0)).unwrap();
@@ -103,6 +105,15 @@ fn compare(reader: &Connection, copy: &LiveCopy<'_>, application: &Application) 
 
 const FILL: &str = "INSERT INTO t SELECT value, randomblob(300) FROM (WITH RECURSIVE c(value) AS \
                     (SELECT 1 UNION ALL SELECT value + 1 FROM c LIMIT 60) SELECT value FROM c)";
+
+/// The copy gets the third and the fourth at once: free pages, while it is still set to vacuum with each commit.
+const SWITCHES: [&str; 5] = [
+    "PRAGMA auto_vacuum = FULL",
+    FILL,
+    "PRAGMA auto_vacuum = INCREMENTAL",
+    "DELETE FROM t",
+    "PRAGMA auto_vacuum = FULL",
+];
 
 #[tokio::test]
 async fn readers_see_each_state_page_by_page_whatever_the_application_does() {
@@ -131,6 +142,7 @@ async fn readers_see_each_state_page_by_page_whatever_the_application_does() {
             "ALTER TABLE u RENAME TO t",
         ]
         .into_iter()
+        .chain(SWITCHES.into_iter().filter(|_| vacuum != "NONE"))
         .enumerate()
         {
             application.commit(sql);

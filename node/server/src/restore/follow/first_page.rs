@@ -10,6 +10,8 @@ pub(super) const HEADER_BYTES: usize = 100;
 const VERSIONS: Range<usize> = 18..20;
 /// The file change counter. SQLite sets it whenever it writes the page.
 const CHANGES: Range<usize> = 24..28;
+/// How many pages are free.
+const FREE_PAGES: Range<usize> = 36..40;
 /// Tells connections that the schema has changed.
 const SCHEMA_COOKIE: Range<usize> = 40..44;
 /// Not 0 if auto-vacuum is on.
@@ -40,8 +42,8 @@ impl FirstPage {
         page[VERSIONS].fill(2);
         page[SCHEMA_COOKIE].copy_from_slice(&schema_cookie(bytes).wrapping_add(self.ahead).to_be_bytes());
         // Otherwise SQLite would vacuum the copy with the next commit, although the source's application has not done
-        // so yet.
-        if page[AUTO_VACUUM] != [0; 4] {
+        // so yet. With `auto_vacuum = FULL`, a source hardly ever has free pages.
+        if page[AUTO_VACUUM] != [0; 4] && page[FREE_PAGES] != [0; 4] {
             page[INCREMENTAL_VACUUM].copy_from_slice(&1_u32.to_be_bytes());
         }
         page
@@ -57,6 +59,11 @@ impl FirstPage {
         }
         (expected == found).then_some(source)
     }
+}
+
+/// Whether the database with this first page vacuums only when it is told to.
+pub(super) fn is_incremental(page: &[u8]) -> bool {
+    page[INCREMENTAL_VACUUM] != [0; 4]
 }
 
 /// The schema cookie in a first page.

@@ -85,7 +85,7 @@ fn serial(pem: &[u8], authority: &str) -> Result<Vec<u8>, String> {
     let (_, certificate) = X509Certificate::from_der(&certificate).map_err(parse)?;
     let (_, authority) = X509Certificate::from_der(&authority).map_err(parse)?;
     if certificate.subject().as_raw() == authority.subject().as_raw() {
-        return Err("it is the authority itself: replace it, see docs/security.md".to_owned());
+        return Err("it is the authority itself: replace it, see docs/nodes/certificates.md".to_owned());
     }
     certificate
         .verify_signature(Some(authority.public_key()))

@@ -10,6 +10,7 @@ use seawall_host::probe::sometimes;
 use seawall_host::task;
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
+use seawall_proto::node_name::by_address;
 use seawall_proto::position::{Incarnation, Txid};
 use seawall_proto::v1;
 use seawall_proto::v1::change_membership_request::Goal as Wanted;
@@ -72,7 +73,7 @@ impl Operations {
     ) -> Result<v1::ChangeMembershipResponse, Status> {
         let goal = read_goal(request.goal)?;
         let mut risks = Vec::new();
-        let outcome = match self.step(request.operation, &goal, request.force, &mut risks).await {
+        let mut outcome = match self.step(request.operation, &goal, request.force, &mut risks).await {
             Ok(outcome) => outcome,
             // The client then asks other nodes, too: an isolated leader does not know that it no longer leads.
             Err(error) => Outcome::NotLeader(not_now(error)),
@@ -90,6 +91,12 @@ impl Operations {
             self.leave(request.operation);
         }
         let nodes = self.replica.member_addresses();
+        if let Outcome::Done(text)
+        | Outcome::Waiting(Waiting { reason: text, .. })
+        | Outcome::Refused(Refusal { reason: text, .. }) = &mut outcome
+        {
+            *text = by_address(text, nodes.iter().map(String::as_str));
+        }
         Ok(v1::ChangeMembershipResponse { outcome: Some(outcome), nodes, risks })
     }
 
@@ -151,7 +158,7 @@ impl Operations {
         let what = describe(&step, &seen.view);
         match self.replica.carry_out(&step, &seen.known).await {
             Ok(()) => {
-                tracing::info!(goal = %goal, "{what}");
+                tracing::info!("{what}");
                 Ok(Outcome::Stepped(what))
             }
             Err(StepError::NotLeader { leader_address }) => Err(ProposeError::NotLeader { leader_address }),
@@ -333,16 +340,22 @@ fn some_of(reasons: &[String]) -> Vec<String> {
 
 /// Describes a step for people.
 fn describe(step: &Step, view: &MembershipView) -> String {
-    let name = |raft_id: &u64| view.by_raft_id(*raft_id).map_or(0, |member| member.member.id);
-    let names = |ids: &BTreeSet<u64>| ids.iter().map(|id| name(id).to_string()).collect::<Vec<_>>().join(", ");
+    let name = |raft_id: &u64| view.by_raft_id(*raft_id).map(|one| one.member.name().short()).unwrap_or_default();
+    let names = |ids: &BTreeSet<u64>| ids.iter().map(name).collect::<Vec<_>>().join(", ");
+    let has_machines = view.members.iter().any(|one| one.member.name().is_machine());
     match step {
+        Step::AddLearner(member) if has_machines => format!("{member} joins, and copies the databases"),
         Step::AddLearner(member) => format!("{member} becomes a member without a vote"),
-        Step::ChangeVoters { add, remove } if remove.is_empty() => format!("node {} gets a vote", names(add)),
-        Step::ChangeVoters { add, remove } if add.is_empty() => format!("node {} gives up its vote", names(remove)),
-        Step::ChangeVoters { add, remove } => format!("node {} gets the vote of node {}", names(add), names(remove)),
+        Step::ChangeVoters { add, remove } if remove.is_empty() && has_machines => {
+            format!("{} is up to date, and counts towards a majority", names(add))
+        }
+        Step::ChangeVoters { add, remove } if remove.is_empty() => format!("{} gets a vote", names(add)),
+        Step::ChangeVoters { add, remove } if add.is_empty() && has_machines => format!("{} leaves", names(remove)),
+        Step::ChangeVoters { add, remove } if add.is_empty() => format!("{} gives up its vote", names(remove)),
+        Step::ChangeVoters { add, remove } => format!("{} gets the vote of {}", names(add), names(remove)),
         Step::FinishJointChange => "the change of voters that was begun is completed".to_owned(),
-        Step::RemoveLearner(raft_id) => format!("node {} is no longer a member", name(raft_id)),
-        Step::TransferLeader { to } => format!("leadership goes to node {}", name(to)),
+        Step::RemoveLearner(raft_id) => format!("{} is no longer a member", name(raft_id)),
+        Step::TransferLeader { to } => format!("leadership goes to {}", name(to)),
     }
 }
 

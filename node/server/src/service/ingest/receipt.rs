@@ -47,7 +47,8 @@ impl Shared {
         let (incarnation, txid) = (Incarnation(request.incarnation), Txid(request.txid));
         let configured = self.fanout.destinations().names();
         let mut wanted = if request.destinations.is_empty() { configured.clone() } else { request.destinations };
-        if request.until_safe && self.replica.cluster().members.iter().filter(|member| member.is_voter).count() > 1 {
+        let voters = self.replica.cluster().members.iter().filter(|member| member.is_voter).count() as u32;
+        if request.until_safe && voters > 1 {
             wanted.clear();
         } else if wanted.is_empty() && !mutant("no-destination-is-fine") {
             let errors = [("no destination".to_owned(), NO_DESTINATION.to_owned())].into();
@@ -76,7 +77,7 @@ impl Shared {
                 return Err(Status::failed_precondition(format!("`{database}` was removed, and has come again")));
             }
             let errors = |name: &str| self.fanout.last_error(&database, name);
-            let mut receipt = receipt(Some(&view), incarnation, txid, &wanted, errors);
+            let mut receipt = Receipt { voters, ..receipt(Some(&view), incarnation, txid, &wanted, errors) };
             // Whoever took over at one destination may not have read the others.
             let fenced = if wanted.is_empty() { Vec::new() } else { self.fanout.fenced_at(&database) };
             let is_anywhere = receipt.destinations.values().any(|has| *has >= txid.0);

@@ -28,7 +28,10 @@ impl AppendStream {
         }
         let growth = self.growth(part);
         self.admit_by_quotas(part, growth).await?;
-        let admitted = self.shared.admission.admit(bytes, growth, known.map(|known| known.bytes)).await;
+        let admitted = match part.part {
+            0 => self.shared.admission.admit(bytes, growth, known.map(|known| known.bytes)).await,
+            _ => self.shared.admission.admit_later_part(bytes, growth, self.arrived).await,
+        };
         if admitted.is_ok() {
             self.size = growth.to;
             // A transaction that is too large gets its first parts through at each attempt.
