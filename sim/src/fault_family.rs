@@ -72,6 +72,12 @@ pub enum FaultFamily {
     Witness,
     /// Hundreds of small databases next to the ordinary ones. Now and then, an agent claims all of its own at once.
     Crowd,
+    /// An ending: commits are unprotected, although every program runs.
+    Unprotected,
+    /// An ending: single machines take over from one another, while applications are busy.
+    TakeOvers,
+    /// An ending: an operator makes random moves with `seawall run`.
+    Operator,
 }
 
 impl FaultFamily {
@@ -91,6 +97,9 @@ impl FaultFamily {
 
     /// The families that may be on while only destinations are failing.
     pub const ABOUT_DESTINATIONS: [Self; 2] = [Self::SmallSizes, Self::SmallBudgets];
+
+    /// Scenarios at the end of a run. Each decides by itself whether it is played, unless it is turned off.
+    pub const ENDINGS: [Self; 3] = [Self::Unprotected, Self::TakeOvers, Self::Operator];
 
     /// All families, in order.
     pub fn all() -> &'static [Self] {

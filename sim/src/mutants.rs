@@ -334,6 +334,31 @@ pub const MUTANTS: &[Mutant] = &[
         "An upload counts if the next record is absent, even if the machine's own is gone too.",
         "No acknowledged write is lost: the other one never read it",
     ),
+    mutant(
+        "record-overwritten",
+        "A record replaces the one that another machine has created with the same number.",
+        "No acknowledged write is lost: the other one never read it",
+    ),
+    mutant(
+        "start-not-listed",
+        "A machine does not list again after its start, whose number may only be free because it was deleted.",
+        "No acknowledged write is lost: the other one never read it",
+    ),
+    mutant(
+        "clone-keeps-generation",
+        "A single machine goes on in the generation that it finds on its disk, which may be a copy.",
+        "One cluster gets the receipts of a destination",
+    ),
+    mutant(
+        "fenced-machine-deletes",
+        "A machine goes on deleting after another one has taken over, until that one starts.",
+        "Only the owner of a history deletes",
+    ),
+    mutant(
+        "ancestry-not-cut",
+        "A destination is said to have all that its last start has gone on from, whether that was uploaded or not.",
+        "Every destination can restore every database",
+    ),
     mutant("destinations-take-turns", "All destinations upload one after the other.", "Destinations are independent"),
     mutant(
         "append-waits-for-destinations",
@@ -460,6 +485,10 @@ pub const MUTANTS: &[Mutant] = &[
 const OF_CHAOS: [&str; 4] =
     ["alerts-miss-files", "removed-node-still-heard", "streams-outlive-their-token", "token-for-any-database"];
 
+/// Mutants that a test next to their code finds, if `SEAWALL_MUTANTS` names them: the simulator's databases are too small.
+#[cfg(test)]
+const OF_TESTS: [&str; 1] = ["difference-from-any-state"];
+
 /// Finds a mutant by name.
 pub fn find(name: &str) -> Option<&'static Mutant> {
     MUTANTS.iter().find(|mutant| mutant.name == name)
@@ -474,10 +503,10 @@ mod tests {
 
     #[test]
     fn the_list_is_what_the_sources_name() {
-        let names = MUTANTS.iter().map(|mutant| mutant.name).chain(OF_CHAOS);
+        let names = MUTANTS.iter().map(|mutant| mutant.name).chain(OF_CHAOS).chain(OF_TESTS);
         let listed: BTreeSet<String> = names.map(str::to_owned).collect();
         assert_eq!(listed, names_in_sources("mutant"));
-        assert_eq!(listed.len(), MUTANTS.len() + OF_CHAOS.len());
+        assert_eq!(listed.len(), MUTANTS.len() + OF_CHAOS.len() + OF_TESTS.len());
         assert!(find("ack-before-fsync").is_some() && find("none").is_none());
     }
 }

@@ -33,11 +33,13 @@ pub enum Stream {
     Health,
     /// In which way commits are left unprotected at the end of a run.
     Unprotected,
+    /// What the random operator does.
+    Operator,
 }
 
 impl Stream {
     /// All streams, ordered by number.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Schedule,
         Self::Product,
         Self::Network,
@@ -51,6 +53,7 @@ impl Stream {
         Self::Membership,
         Self::Health,
         Self::Unprotected,
+        Self::Operator,
     ];
 
     /// The generator of this stream for `seed`.

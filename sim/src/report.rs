@@ -20,6 +20,8 @@ pub struct RunOptions {
     pub nodes: Option<usize>,
     /// Families that stay off even if the seed chooses them.
     pub without: BTreeSet<FaultFamily>,
+    /// How many moves the random operator makes, if nothing else is to be played.
+    pub operator: Option<usize>,
     /// The deliberate defect to turn on. It needs a build with the feature `mutants`.
     pub mutant: Option<String>,
     /// Whether to report every event. This does not influence the run.
@@ -37,6 +39,7 @@ impl RunOptions {
             duration: Self::DEFAULT_DURATION,
             nodes: None,
             without: BTreeSet::new(),
+            operator: None,
             mutant: None,
             trace: false,
         }

@@ -10,7 +10,7 @@ use crate::application::sqlite::SeededSqlite;
 pub use crate::fault_family::FaultFamily;
 pub use crate::report::{RunOptions, RunReport, TraceEvent, Violation};
 use crate::scenario;
-use crate::stage::Configuration;
+use crate::stage::{Configuration, Stage};
 use crate::world::{self, SimWorld, WorldOptions};
 
 /// Runs one seed in this thread. A process can run only one seed at a time, because SQLite's random generator is
@@ -23,7 +23,7 @@ pub fn run_seed(options: &RunOptions) -> RunReport {
 fn run_in(world: &Arc<SimWorld>, options: &RunOptions) -> RunReport {
     let configuration = Configuration::draw(options);
     let _sqlite = SeededSqlite::new(options.seed);
-    let (stage, duration) = (Arc::new(OnceLock::new()), options.duration);
+    let (stage, asked) = (Arc::new(OnceLock::new()), options.clone());
     let outcome = match TemporaryDirectory::new() {
         Err(error) => Err(cannot(&error)),
         Ok(directory) => {
@@ -32,16 +32,7 @@ fn run_in(world: &Arc<SimWorld>, options: &RunOptions) -> RunReport {
             let played = world.run(async move {
                 match scenario::set_up(&shape, &there) {
                     Err(error) => world::current().violate(CAN_RUN, format!("{error:#}")),
-                    Ok(stage) => {
-                        let stage = place.get_or_init(|| stage);
-                        scenario::play(stage.clone(), duration).await;
-                        scenario::succeed(stage.clone(), there.clone()).await;
-                        if !shape.has(FaultFamily::LostClusters) {
-                            scenario::remove(stage).await;
-                            scenario::leave_unprotected(stage, &there).await;
-                        }
-                        scenario::take_over(stage, &there).await;
-                    }
+                    Ok(stage) => play(place.get_or_init(|| stage), &there, &asked).await,
                 }
             });
             drop(directory);
@@ -71,6 +62,28 @@ fn run_in(world: &Arc<SimWorld>, options: &RunOptions) -> RunReport {
         report.faults = stage.fault_counts.counts();
     }
     report
+}
+
+/// Plays the faults and the final comparison, and then the endings. The directory holds the databases.
+async fn play(stage: &Arc<Stage>, directory: &Arc<TemporaryDirectory>, options: &RunOptions) {
+    if options.operator.is_some() {
+        return scenario::operate(stage, directory, options).await;
+    }
+    let allows = |ending| !options.without.contains(&ending);
+    scenario::play(stage.clone(), options.duration).await;
+    scenario::succeed(stage.clone(), directory.clone()).await;
+    if !stage.configuration.has(FaultFamily::LostClusters) {
+        scenario::remove(stage).await;
+        if allows(FaultFamily::Unprotected) {
+            scenario::leave_unprotected(stage, directory).await;
+        }
+    }
+    if allows(FaultFamily::TakeOvers) {
+        scenario::take_over(stage, directory).await;
+    }
+    if allows(FaultFamily::Operator) {
+        scenario::operate(stage, directory, options).await;
+    }
 }
 
 /// The property that is violated if the real machine fails the simulator.

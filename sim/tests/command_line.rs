@@ -28,6 +28,13 @@ fn a_quiet_run_holds_and_compares_what_it_restores() {
 }
 
 #[test]
+fn the_operator_can_be_played_alone() {
+    let output = sim(&["replay", "1", "--nodes", "1", "--operator", "5", "--json"]);
+    assert!(output.status.success(), "{output:?}");
+    assert!(report(&output)["faults"].as_object().unwrap().keys().all(|fault| fault == "operator-moves"));
+}
+
+#[test]
 fn equal_seeds_are_equal_runs_in_processes_of_their_own() {
     let run = || report(&sim(&["replay", "11", "--seconds", "5", "--json"]));
     let (first, second) = (run(), run());

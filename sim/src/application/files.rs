@@ -14,14 +14,14 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Source
 }
 
 /// The path of a database's `-wal`, `-shm` or `-journal` file.
-pub(super) fn sidecar(database: &Path, suffix: &str) -> PathBuf {
+pub(crate) fn sidecar(database: &Path, suffix: &str) -> PathBuf {
     let mut path = database.as_os_str().to_owned();
     path.push(suffix);
     path.into()
 }
 
 /// The bytes of the file at `path`; `None` if it does not exist.
-pub(super) fn read(path: &Path) -> Result<Option<Vec<u8>>, SourceError> {
+pub(crate) fn read(path: &Path) -> Result<Option<Vec<u8>>, SourceError> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -46,7 +46,7 @@ pub(super) fn replace(path: &Path, bytes: &[u8]) -> Result<(), SourceError> {
 }
 
 /// Overwrites the file at `path` with `bytes`, so the inode stays the same.
-pub(super) fn write_over(path: &Path, bytes: &[u8]) -> Result<(), SourceError> {
+pub(crate) fn write_over(path: &Path, bytes: &[u8]) -> Result<(), SourceError> {
     fs::write(path, bytes).map_err(failed("write", path))
 }
 
@@ -56,7 +56,7 @@ pub(super) fn rename(path: &Path, new: &Path) -> Result<(), SourceError> {
 }
 
 /// Removes the file at `path`, if it exists.
-pub(super) fn remove(path: &Path) -> Result<(), SourceError> {
+pub(crate) fn remove(path: &Path) -> Result<(), SourceError> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(failed("remove", path)(error)),
         _ => Ok(()),
@@ -64,6 +64,6 @@ pub(super) fn remove(path: &Path) -> Result<(), SourceError> {
 }
 
 /// Creates the directory `path` and its parents.
-pub(super) fn create_directory(path: &Path) -> Result<(), SourceError> {
+pub(crate) fn create_directory(path: &Path) -> Result<(), SourceError> {
     fs::create_dir_all(path).map_err(failed("create", path))
 }

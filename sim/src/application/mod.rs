@@ -3,7 +3,7 @@
 
 pub mod copying;
 pub mod directory;
-mod files;
+pub(crate) mod files;
 pub mod history;
 mod life;
 pub mod machine;

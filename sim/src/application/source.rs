@@ -7,7 +7,6 @@ use rusqlite::Connection;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 
-use super::files;
 use super::history::{Content, SourceHistory};
 use super::profile::Profile;
 use super::sqlite::{self, SourceError};
@@ -120,13 +119,11 @@ impl Source {
         Ok(number)
     }
 
-    /// The database is what was restored; answers its checksum.
+    /// Records that the file was restored, and answers its checksum.
     ///
     /// # Errors
     /// [`SourceError`].
-    pub fn restored(&self, image: &[u8]) -> Result<Checksum, SourceError> {
-        // In the same file, which has the note of the restore.
-        files::write_over(&self.path, image)?;
+    pub fn restored(&self) -> Result<Checksum, SourceError> {
         let number = self.found(&sqlite::open(&self.path)?)?;
         Ok(self.truth().history.states()[number].content.checksum)
     }

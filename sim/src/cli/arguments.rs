@@ -19,6 +19,9 @@ pub(super) struct Shape {
     /// Fault families to turn off, separated by commas.
     #[arg(long, value_name = "FAMILIES", value_delimiter = ',')]
     pub(super) without: Vec<FaultFamily>,
+    /// Plays only the random operator, who makes this many moves. With `--nodes`, on one machine or else on three.
+    #[arg(long, value_name = "MOVES")]
+    pub(super) operator: Option<usize>,
 }
 
 impl Shape {
@@ -29,6 +32,7 @@ impl Shape {
             duration: self.seconds,
             nodes: self.nodes,
             without: self.without.iter().copied().collect(),
+            operator: self.operator,
             mutant: mutant.map(str::to_owned),
             trace: false,
         }
@@ -62,6 +66,9 @@ pub(super) fn as_arguments(options: &RunOptions) -> String {
     }
     if !options.without.is_empty() {
         text += &format!(" --without {}", join(&options.without));
+    }
+    if let Some(moves) = options.operator {
+        text += &format!(" --operator {moves}");
     }
     if let Some(mutant) = &options.mutant {
         text += &format!(" --mutant {}", quoted(mutant));
@@ -107,6 +114,7 @@ mod tests {
             duration: Duration::new(12, 345_678_901),
             nodes: Some(1),
             without: BTreeSet::from([FaultFamily::PowerCuts, FaultFamily::BitRot]),
+            operator: Some(20),
             mutant: Some("unsynced-vote".into()),
             ..RunOptions::new(7)
         };

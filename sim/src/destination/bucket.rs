@@ -157,6 +157,12 @@ impl Bucket {
         copy
     }
 
+    /// A destination without faults that has the same name and objects, but another `url`.
+    pub fn copy_at(&self, url: &str) -> Arc<Self> {
+        let state = State { store: self.state().store.copy_of(""), ..State::default() };
+        Arc::new(Self { name: self.name.clone(), url: url.to_owned(), state: Mutex::new(state) })
+    }
+
     /// Flips a random bit of a random intact object. Returns the object's name, or `None` if there is none.
     ///
     /// It spares the records of generations: a damaged one may stop uploads until an operator takes over.

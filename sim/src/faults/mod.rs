@@ -90,8 +90,10 @@ fn driver(family: FaultFamily, stage: Arc<Stage>) -> Option<BoxFuture<'static, (
         FaultFamily::SlowLinks => network::slow_links(stage).boxed(),
         // These are decided when the run is configured.
         FaultFamily::Applications | FaultFamily::SmallSizes | FaultFamily::ShortHistory => return None,
-        // This happens after all other faults.
-        FaultFamily::LostClusters => return None,
+        // These happen after all other faults.
+        FaultFamily::LostClusters | FaultFamily::Unprotected | FaultFamily::TakeOvers | FaultFamily::Operator => {
+            return None;
+        }
         // It only makes the others worse.
         FaultFamily::Witness => return None,
     };

@@ -62,6 +62,13 @@ async fn follow(stage: &Stage, pause: Duration, problem: impl Fn(&Host) -> Resul
     has_chosen
 }
 
+/// The options that `message` names.
+pub(super) fn options_in(message: &str) -> ClaimOptions {
+    let mut claims = ClaimOptions::default();
+    add_options(&mut claims, message);
+    claims
+}
+
 /// Adds the options that `message` names to `claims`. Returns whether one of them is new.
 fn add_options(claims: &mut ClaimOptions, message: &str) -> bool {
     let before = (claims.is_forced, claims.make_newest.len());

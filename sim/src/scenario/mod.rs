@@ -14,6 +14,7 @@ mod log_watch;
 mod lost_leader;
 mod lost_majority;
 mod membership_watch;
+mod operator;
 mod play;
 mod positions;
 mod raft_watch;
@@ -27,6 +28,7 @@ mod take_over;
 mod times_watch;
 mod unprotected;
 
+pub use operator::operate;
 pub use play::play;
 pub use removal::remove;
 pub use set_up::set_up;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use seawall_agent::{LeaderClient, Reply};
 use seawall_destination::Deletion;
-use seawall_host::net::ChannelOptions;
+use seawall_host::net::{Address, ChannelOptions};
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::position::Incarnation;
@@ -18,7 +18,7 @@ use crate::disk::Crash;
 use crate::fault_family::FaultFamily;
 use crate::random::{Random, Stream};
 use crate::stage::Stage;
-use crate::world;
+use crate::world::{self, Machine};
 
 /// How often this happens at the end of a run in which nodes crash.
 const SHARE: f64 = 0.4;
@@ -51,7 +51,7 @@ pub async fn remove(stage: &Stage) {
         stage.cluster.hold_down(away, Crash::Process);
     }
     let deadline = Instant::now() + TIMEOUT;
-    while let Err(error) = ask(stage, &name).await {
+    while let Err(error) = ask(stage.operator.machine(), stage.cluster.addresses(), &name).await {
         if Instant::now() > deadline {
             return world::current().violate(GONE, format!("`{name}` cannot be removed: {error}"));
         }
@@ -83,13 +83,12 @@ fn known(stage: &Stage, name: &DatabaseName) -> Option<(Incarnation, Vec<Databas
 
 /// Asks the leader to remove the database at once. If it is already gone, that is fine, because an earlier answer may
 /// have been lost.
-async fn ask(stage: &Stage, name: &DatabaseName) -> Result<(), String> {
+pub(super) async fn ask(from: Machine, nodes: Vec<Address>, name: &DatabaseName) -> Result<(), String> {
     let mut leader = LeaderClient::new(ChannelOptions::default());
     let request =
         RemoveDatabaseRequest { database: name.to_string(), grace_ms: 0, at_destinations: true, cancel: false };
-    let nodes = stage.cluster.addresses();
     let (answer, answered) = oneshot::channel();
-    world::current().spawn_on(stage.operator.machine(), async move {
+    world::current().spawn_on(from, async move {
         let asking = leader.ask(&nodes, CALL_TIMEOUT, |_, channel| async {
             let answer = ClusterClient::new(channel).remove_database(request.clone()).await?.into_inner();
             Ok(match answer.outcome {

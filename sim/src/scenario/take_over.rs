@@ -3,7 +3,6 @@
 //! the one before still writes, hangs, or is gone.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,17 +10,15 @@ use parking_lot::Mutex;
 use seawall_agent::ClaimOptions;
 use seawall_destination::Retention;
 use seawall_host::task::{OwnedTask, spawn_owned};
-use seawall_host::{disk, local, time};
+use seawall_host::{local, time};
+use seawall_node::run::Files;
 use seawall_proto::FILE_NOTE;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::database_name::DatabaseName;
 use seawall_proto::object_name::GENERATIONS;
 use seawall_server::config::DiskConfig;
-use seawall_server::fanout::{FanoutOptions, Inherited, Successor};
+use seawall_server::fanout::FanoutOptions;
 use seawall_server::node::NodeSizes;
-use seawall_server::restore::{
-    DestinationSource, MultiSource, Outcome, RestoreOptions, RestoreSource, Restored, Silent, restore,
-};
 use tokio::sync::oneshot;
 
 use super::finale;
@@ -31,10 +28,9 @@ use super::set_up::{set_up, set_up_again};
 use super::succession::{is_followed, lose};
 use crate::application::directory::TemporaryDirectory;
 use crate::application::source::Source;
-use crate::destination::Bucket;
 use crate::oracles::taken_over;
 use crate::random::{Random, Stream};
-use crate::stage::{Configuration, Host, Stage};
+use crate::stage::{Configuration, Host, Stage, prepare_files};
 use crate::world;
 
 /// How often that happens at the end of a run.
@@ -47,7 +43,7 @@ const LONG_OVERLAP: Duration = Duration::from_secs(30);
 /// How often a console is opened before a takeover, and how often a lifecycle rule has deleted all records.
 const CONSOLE: f64 = 0.5;
 const RECORDS_LOST: f64 = 0.4;
-/// How long a restore may take.
+/// How long it may take to restore the databases.
 const TIMEOUT: Duration = Duration::from_secs(300);
 
 const BEGINS: &str = "the simulator can begin a machine";
@@ -97,8 +93,11 @@ pub async fn take_over(last: &Stage, directory: &TemporaryDirectory) {
     }
     last.fault_counts.note("machines-take-over", || format!("{successors} times"));
     machine.cluster.launch(0);
-    begin(&machine, ClaimOptions::default()).await;
     finale::heals(&machine).await;
+    match prepare(&machine).await {
+        Ok(files) => begin(&machine, &files).await,
+        Err(error) => return world.violate(BEGINS, error),
+    }
     finale::takes_a_fresh_write(&machine).await;
     let mut inherited = Inheritance::new();
     for number in 0..successors {
@@ -145,10 +144,15 @@ fn keeps_notes(stage: &Stage) -> bool {
 }
 
 /// Starts the agent, and the application once all files are claimed.
-async fn begin(stage: &Stage, claims: ClaimOptions) {
-    stage.hosts.iter().for_each(|host| host.start_agent_with(claims.clone()));
-    is_followed(stage).await;
-    stage.hosts.iter().for_each(|host| host.start_application());
+async fn begin(stage: &Stage, files: &Files) {
+    let host = &stage.hosts[0];
+    host.start_agent_with(ClaimOptions { restored: files.restored.clone(), ..ClaimOptions::default() });
+    let databases = finale::within(TIMEOUT, || host.databases().ok_or_else(|| "no agent runs".to_owned())).await;
+    let Some(databases) = databases else { return };
+    if files.wait_for_claims(&databases).await.is_err() {
+        is_followed(stage).await;
+    }
+    host.start_application();
 }
 
 /// Another machine takes over from `old`, which `began_with` these states and is gone in the end. Returns the new one.
@@ -185,15 +189,12 @@ async fn replace(
         old.fault_counts.note("records-lost", String::new);
         old.cluster.buckets().iter().for_each(|bucket| bucket.expire(GENERATIONS));
     }
-    let (mut inherited, mut claims) = (Vec::new(), ClaimOptions::default());
-    for (before, after) in old.hosts.iter().zip(&new.hosts) {
-        for (source, replacement) in before.application.sources().iter().zip(after.application.sources()) {
-            let Restored { position, note, .. } = inherit(&new, replacement).await?;
-            inherited.push((source.clone(), position.checksum));
-            claims.restored.insert(source.name().clone(), note);
-        }
+    let files = prepare(&new).await?;
+    let mut inherited = Vec::new();
+    for ((_, source), (_, replacement)) in old.sources().zip(new.sources()) {
+        inherited.push((source.clone(), inherited_by(replacement, &files)?));
     }
-    begin(&new, claims).await;
+    begin(&new, &files).await;
     if fate == Fate::Hangs {
         world.resume(node);
     }
@@ -233,9 +234,8 @@ async fn open_console(running: &Arc<Stage>, number: u64, directory: &TemporaryDi
     finale::takes_a_fresh_write(running).await;
     console.cluster.launch(0);
     finale::heals(&console).await;
-    for source in console.hosts.iter().flat_map(|host| host.application.sources()) {
-        inherit(&console, source).await?;
-    }
+    let files = prepare(&console).await?;
+    console.sources().try_for_each(|(_, source)| inherited_by(source, &files).map(drop))?;
     time::sleep(
         world::current().draw(Stream::Faults, |random| random.duration(Duration::ZERO..Duration::from_secs(5))),
     )
@@ -285,47 +285,25 @@ async fn ask(host: Arc<Host>, source: Arc<Source>, buckets: Vec<String>, receipt
     }
 }
 
-/// Restores a database to where its application looks for it, as `seawall run` does; answers what was restored.
-async fn inherit(stage: &Stage, replacement: &Source) -> Result<Restored, String> {
-    let (world, node) = (world::current(), &stage.cluster.nodes()[0]);
-    let successor = node.node().ok_or("the node does not run")?.successor();
-    let (buckets, name, path) =
-        (stage.cluster.buckets().to_vec(), replacement.name().clone(), replacement.path().to_owned());
-    let (answer, answered) = oneshot::channel();
-    world.spawn_on(node.machine, async move {
-        let restored = time::timeout(TIMEOUT, restore_to(path, &buckets, &name, &successor)).await;
-        let _ = answer.send(restored.unwrap_or_else(|_elapsed| Err(format!("no answer after {TIMEOUT:?}"))));
-    });
-    let restored = answered.await.map_err(|_| "the machine died".to_owned())??;
-    // Databases lie on the real disk.
-    let image =
-        world.disk_of(node.machine).peek(replacement.path()).ok_or("success was reported, and there is no file")?;
-    let checksum = replacement.restored(&image).map_err(|error| error.to_string())?;
-    let position = restored.position;
-    if checksum == position.checksum {
-        Ok(restored)
-    } else {
-        Err(format!("{position} was restored, and is {checksum}"))
-    }
+/// Runs the start-up of `seawall run`, which restores the databases that are missing.
+async fn prepare(stage: &Stage) -> Result<Files, String> {
+    let machine = &stage.cluster.nodes()[0];
+    let node = machine.node().ok_or("the node does not run")?;
+    let agent = stage.hosts[0].agent_config(false, ClaimOptions::default());
+    let destinations = stage.cluster.buckets().iter().map(|bucket| bucket.destination()).collect();
+    let preparing = async move { time::timeout(TIMEOUT, Box::pin(prepare_files(&node, &agent, destinations))).await };
+    let prepared = world::current().run_on(machine.machine, preparing).await.ok_or("the machine died")?;
+    prepared.map_err(|_elapsed| format!("no answer after {TIMEOUT:?}"))?.map_err(|error| format!("{error:#}"))
 }
 
-async fn restore_to(
-    path: PathBuf,
-    buckets: &[Arc<Bucket>],
-    name: &DatabaseName,
-    successor: &Successor,
-) -> Result<Restored, String> {
-    let source = |bucket: &Arc<Bucket>| -> Box<dyn RestoreSource> {
-        Box::new(DestinationSource::new(bucket.destination(), name.clone()))
-    };
-    let source = Box::new(MultiSource::new(buckets.iter().map(source).collect()));
-    let source = Inherited { source, successor, database: name, holder: "another machine".to_owned() };
-    if let Some(directory) = path.parent() {
-        disk::create_directories(directory).await.map_err(|error| error.to_string())?;
-    }
-    match restore(&source, &RestoreOptions::new(path), &Silent).await {
-        Ok(Outcome::Restored(restored)) => Ok(restored),
-        Ok(other) => Err(format!("what happened was {other:?}")),
-        Err(error) => Err(error.to_string()),
+/// The checksum of a database that must be among the restored `files`.
+fn inherited_by(replacement: &Source, files: &Files) -> Result<Checksum, String> {
+    let note = files.restored.get(replacement.name());
+    let state = note.and_then(|note| note.state.as_ref()).ok_or(format!("`{}` is not restored", replacement.name()))?;
+    let checksum = replacement.restored().map_err(|error| error.to_string())?;
+    if state.checksum == Some(checksum) {
+        Ok(checksum)
+    } else {
+        Err(format!("{state:?} was restored, and is {checksum}"))
     }
 }

@@ -73,8 +73,9 @@ impl Configuration {
         let destinations = random.range(1..4) as usize;
         // Some runs are almost quiet, others have nearly all faults at once.
         let share = *random.pick(&[0.1, 0.25, 0.4, 0.6]).unwrap_or(&0.3);
+        let is_drawn = |family: &FaultFamily| !DRAWN_LAST.contains(family) && !FaultFamily::ENDINGS.contains(family);
         let mut chosen: BTreeSet<FaultFamily> =
-            FaultFamily::all().iter().copied().filter(|it| !DRAWN_LAST.contains(it) && random.chance(share)).collect();
+            FaultFamily::all().iter().copied().filter(|it| is_drawn(it) && random.chance(share)).collect();
         if random.chance(0.15) {
             // Together, these cause what is otherwise rare: interrupted transactions of several parts, and nodes so far
             // behind that they need the remains of these. Message loss is needed because otherwise all parts arrive at

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use seawall_agent::{Agent, AgentConfig, AgentSizes, ClaimOptions, DatabaseConfig, DatabaseHandle, Placement};
+use seawall_agent::{
+    Agent, AgentConfig, AgentSizes, ClaimOptions, DatabaseConfig, DatabaseHandle, Databases, Placement,
+};
 use seawall_proto::database_name::DatabaseName;
 
 use super::acknowledge::{Acknowledgements, acknowledge, acknowledge_in_turns};
@@ -30,7 +32,8 @@ pub struct Host {
     sizes: AgentSizes,
     agent: Machine,
     second_agent: Machine,
-    handles: Arc<Mutex<Vec<DatabaseHandle>>>,
+    /// Those of the newest agent, once it runs.
+    databases: Arc<Mutex<Option<Databases>>>,
 }
 
 impl Host {
@@ -45,7 +48,7 @@ impl Host {
             sizes,
             agent: world.add_machine(&format!("agent-{number}")),
             second_agent: world.add_machine(&format!("second-agent-{number}")),
-            handles: Arc::default(),
+            databases: Arc::default(),
         })
     }
 
@@ -79,40 +82,46 @@ impl Host {
         world::current().kill(self.second_agent, false);
     }
 
-    fn launch(&self, machine: Machine, take_over: bool, claims: ClaimOptions) {
-        let world = world::current();
-        world.kill(machine, false);
-        world.start(machine);
+    /// The configuration of an agent that starts now. It lists the members of this moment.
+    pub fn agent_config(&self, take_over: bool, claims: ClaimOptions) -> AgentConfig {
         let databases = self.application.sources().iter().map(|source| DatabaseConfig {
             path: source.path().to_owned(),
             name: source.name().clone(),
             take_over,
         });
-        // Its configuration lists the members at the time of its start.
-        let (cluster, sizes) = (self.cluster.addresses(), self.sizes.clone());
-        let config = AgentConfig {
-            cluster,
+        AgentConfig {
+            cluster: self.cluster.addresses(),
             socket: None,
             databases: databases.collect(),
             searches: Vec::new(),
-            sizes,
+            sizes: self.sizes.clone(),
             credentials: None,
             placement: Placement::Apart,
             claims,
             // Every state of a database has to be one that its application has written.
             turn_on_wal: false,
             keep_open: false,
-        };
-        let sources = self.application.sources().to_vec();
+        }
+    }
+
+    fn launch(&self, machine: Machine, take_over: bool, claims: ClaimOptions) {
+        let world = world::current();
+        world.kill(machine, false);
+        world.start(machine);
+        let (config, sources) = (self.agent_config(take_over, claims), self.application.sources().to_vec());
         // The handles of the previous agent are no longer valid.
-        self.handles.lock().clear();
-        let (handles, acknowledgements) = (self.handles.clone(), self.acknowledgements.clone());
-        world.spawn_on(machine, run(config, sources, handles, acknowledgements));
+        *self.databases.lock() = None;
+        world.spawn_on(machine, run(config, sources, self.databases.clone(), self.acknowledgements.clone()));
+    }
+
+    /// The databases of the newest agent, once it runs.
+    pub fn databases(&self) -> Option<Databases> {
+        self.databases.lock().clone()
     }
 
     /// The newest agent's handle for a database.
     pub fn handle(&self, name: &DatabaseName) -> Option<DatabaseHandle> {
-        self.handles.lock().iter().find(|handle| handle.name() == name).cloned()
+        self.databases()?.get(name)
     }
 
     /// Kills the application and its agents at once. Its databases change as `death` implies.
@@ -157,7 +166,7 @@ fn claims(take_over: bool) -> ClaimOptions {
 async fn run(
     config: AgentConfig,
     sources: Vec<Arc<Source>>,
-    handles: Arc<Mutex<Vec<DatabaseHandle>>>,
+    databases: Arc<Mutex<Option<Databases>>>,
     acknowledgements: Acknowledgements,
 ) {
     let agent = match Agent::start(config).await {
@@ -175,7 +184,7 @@ async fn run(
     if !idle.is_empty() {
         seawall_host::task::spawn(acknowledge_in_turns(idle, agent.databases().clone(), acknowledgements));
     }
-    *handles.lock() = agent.databases().all();
+    *databases.lock() = Some(agent.databases().clone());
     std::future::pending::<()>().await;
     drop(agent);
 }

@@ -11,6 +11,7 @@ mod host;
 mod inspector;
 mod operator;
 mod roster;
+mod start_up;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -27,6 +28,7 @@ pub use host::Host;
 pub use inspector::Inspector;
 pub use operator::{Operator, RestoreFailure, RestoredDatabase};
 pub use roster::{Change, Roster};
+pub use start_up::prepare_files;
 
 use crate::application::source::Source;
 use crate::destination::Bucket;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use seawall_history::GenerationId;
+use seawall_history::{GenerationId, Note};
 use seawall_host::{disk, time};
 use seawall_proto::position::{PageSize, Position};
 use seawall_server::restore::{
@@ -26,6 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(900);
 pub struct RestoredDatabase {
     /// The position that the restore reported.
     pub position: Position,
+    /// The note that it gave the file.
+    pub note: Note,
     /// The whole file.
     pub image: Bytes,
     /// The page size in its header.
@@ -142,8 +144,8 @@ impl Operator {
             interrupt(machine, &source, &options).await;
         }
         let answered = begin(machine, &source, options).await;
-        let position = match answered.unwrap_or(Err(RestoreFailure::Hangs))? {
-            Outcome::Restored(restored) => restored.position,
+        let (position, note) = match answered.unwrap_or(Err(RestoreFailure::Hangs))? {
+            Outcome::Restored(restored) => (restored.position, restored.note),
             other => return Err(RestoreFailure::Broken(format!("the outcome was {other:?}"))),
         };
         let disk = world::current().disk_of(machine);
@@ -154,7 +156,7 @@ impl Operator {
             let _ = removed.send(disk::remove_file(&output).await);
         });
         let _ = gone.await;
-        Ok(RestoredDatabase { position, image, page_size })
+        Ok(RestoredDatabase { position, note, image, page_size })
     }
 }
 

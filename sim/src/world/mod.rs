@@ -223,6 +223,17 @@ impl SimWorld {
         executor::spawn(self, machine, Box::pin(future));
     }
 
+    /// Runs `future` on a machine, and returns its output; `None` if the machine dies first.
+    pub async fn run_on<T: Send + 'static>(
+        &self,
+        machine: Machine,
+        future: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        let (answer, answered) = tokio::sync::oneshot::channel();
+        self.spawn_on(machine, async move { drop(answer.send(future.await)) });
+        answered.await.ok()
+    }
+
     /// Calls `look` as if the program on `machine` did, to inspect it from outside. Returns `None` if the program ended
     /// itself meanwhile.
     pub fn within<T>(&self, machine: Machine, look: impl FnOnce() -> T) -> Option<T> {
@@ -234,6 +245,14 @@ impl SimWorld {
     pub fn kill(&self, machine: Machine, silently: bool) {
         executor::kill(self, machine);
         self.network.machine_died(machine, silently);
+    }
+
+    /// Kills every machine but the simulator.
+    pub fn kill_all(&self) {
+        let count = self.state().machine_count();
+        for machine in (1..count).map(Machine).filter(|machine| self.is_alive(*machine)) {
+            self.kill(machine, false);
+        }
     }
 
     /// Starts a killed machine again.

@@ -120,7 +120,11 @@ impl Backup {
 
     /// The newest state; `None` if there is no history.
     pub fn newest(&self) -> Option<State> {
-        self.timeline.newest(&self.names())
+        let mut newest = self.timeline.newest(&self.names())?;
+        if mutant("ancestry-not-cut") {
+            newest.ancestry = newest.ancestry.joined(&self.timeline.starter().ancestry);
+        }
+        Some(newest)
     }
 
     /// The host and the path of the generation that has started last, for people; empty if that is not known.

@@ -1,7 +1,7 @@
 //! Reads and writes the records of a database's generations at one destination.
 
 use bytes::Bytes;
-use seawall_destination::{Destination, DestinationError};
+use seawall_destination::{Creation, Destination, DestinationError};
 use seawall_history::{Generation, Highest, Record, RecordError};
 use seawall_host::probe::mutant;
 use seawall_proto::database_name::DatabaseName;
@@ -81,7 +81,13 @@ impl Records<'_> {
     /// # Errors
     /// The destination's.
     pub(crate) async fn create(self, number: u64, record: &Record) -> Result<(), DestinationError> {
-        self.destination.create(&self.path(number), vec![Bytes::from(record.encode())]).await.map(drop)
+        let path = self.path(number);
+        let create = || self.destination.create(&path, vec![Bytes::from(record.encode())]);
+        if create().await? == Creation::AlreadyExists && mutant("record-overwritten") {
+            self.destination.delete(&path).await?;
+            create().await?;
+        }
+        Ok(())
     }
 
     /// Deletes the records below `number`, oldest first, and stops at the first that stays: see [`Records::is_held`].

@@ -109,8 +109,7 @@ async fn find(context: &UploaderContext, copy: &SegmentRecord) -> Result<Found, 
     let is_usable = |chain: &Chain| {
         // Lifecycle rules rely on a whole copy in each `snapshot-interval`, whichever container uploads it.
         let is_recent = chain.copied.is_none_or(|copied| after(copied, named.windows.snapshot_interval) > now);
-        // The previous owner may be deleting what is before the newest snapshot.
-        let is_kept = chain.snapshot == newest.snapshot && chain.is_for(&backup, recipients);
+        let is_kept = chain.lasts_as_long_as(&newest) && chain.is_for(&backup, recipients);
         is_recent && is_kept && chain.bytes <= most && chain.end.txid < copy.last
     };
     if last.checksum == copy.checksum_after && is_usable(&newest) {

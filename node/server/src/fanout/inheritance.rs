@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use seawall_host::probe::mutant;
 use seawall_host::time::UnixMillis;
 use seawall_proto::object_name::{Level, ObjectName};
 use seawall_proto::position::{Position, Txid};
@@ -68,6 +69,11 @@ impl Chain {
     /// Whether each of today's `recipients` can read all of it. `backup` is what it is from.
     pub(super) fn is_for(&self, backup: &Backup, recipients: u64) -> bool {
         backup.timeline.has_recipients_since(self.start, recipients)
+    }
+
+    /// Whether it begins where the chain to the `newest` state does. The previous owner may be deleting what is before.
+    pub(super) fn lasts_as_long_as(&self, newest: &Self) -> bool {
+        self.snapshot == newest.snapshot || mutant("difference-from-any-state")
     }
 
     /// Whether a new snapshot of a database with so many bytes would be better.

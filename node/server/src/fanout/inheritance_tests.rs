@@ -1,8 +1,10 @@
+use seawall_destination::Retention;
 use seawall_proto::checksum::Checksum;
 use seawall_proto::object_name::Level::{Log, One, Snapshot};
 
 use super::*;
-use crate::backup::testing::{backup_of, name};
+use crate::backup::testing::{backup, backup_of, name};
+use crate::fanout::retention::deletable;
 
 fn at(txid: u64) -> Position {
     Position { txid: Txid(txid), checksum: Checksum(txid) }
@@ -32,6 +34,21 @@ fn a_chain_begins_with_the_last_snapshot_and_has_nothing_that_is_left_behind() {
     assert_eq!((chain.snapshot, chain.objects, chain.bytes, chain.later_bytes, chain.start), (Txid(20), 3, 30, 20, 2));
     assert_eq!(Chain::to(&backup, at(19)).unwrap().snapshot, Txid::NONE);
     assert_eq!([40, 41, 50].map(|txid| reaches(&backup, Txid(txid))), [true, false, false]);
+}
+
+#[test]
+fn a_difference_builds_on_nothing_that_the_previous_owner_may_be_deleting() {
+    // That is where mutants are turned on.
+    seawall_host::real::install();
+    let names = [name(Snapshot, 1, 10, 2), name(Log, 11, 20, 2), name(Snapshot, 1, 20, 2), name(Log, 21, 30, 2)];
+    let before = backup(names.map(|name| Listed { name, size: 10, modified: Some(UnixMillis(0)) }));
+    let doomed = deletable(&before, &Retention { snapshots: 1, ..Retention::default() }, UnixMillis(i64::MAX));
+    let left: Vec<_> = names.into_iter().filter(|name| !doomed.contains(&name.to_string())).collect();
+    let newest = Chain::to(&before, at(30)).unwrap();
+    for (txid, stays) in [(10, false), (20, true), (30, true)] {
+        assert_eq!(reaches(&backup_of(&left), Txid(txid)), stays, "txid {txid}");
+        assert_eq!(Chain::to(&before, at(txid)).unwrap().lasts_as_long_as(&newest), stays, "txid {txid}");
+    }
 }
 
 #[test]

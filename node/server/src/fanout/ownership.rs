@@ -2,6 +2,7 @@
 
 use seawall_destination::DestinationError;
 use seawall_history::{Contender, Generation, Mandate, Right, who_may_write};
+use seawall_host::probe::mutant;
 use seawall_proto::cluster_uuid;
 
 use crate::backup::{Backup, Records};
@@ -17,7 +18,7 @@ pub(crate) fn is_free_for(backup: &Backup, generation: Generation) -> bool {
 pub(super) fn may_delete(backup: &Backup, generation: Generation) -> bool {
     let starter = &backup.timeline.starter().cluster;
     let has_started = *starter == generation.cluster || cluster_uuid::continues(&generation.cluster, starter);
-    has_started && is_free_for(backup, generation)
+    has_started && (is_free_for(backup, generation) || mutant("fenced-machine-deletes"))
 }
 
 /// Checks that nobody has written a record since `backup` was listed. Whoever takes over from now on may build on what

@@ -90,7 +90,7 @@ impl Successor {
     /// Returns the number of the take.
     async fn take_at(&self, named: &NamedDestination, database: &DatabaseName, holder: &str) -> Option<u64> {
         let records = Records { destination: &*named.destination, database };
-        let taking = Taking { records, contender: self.contender(), holder, log: None };
+        let taking = Taking { records, contender: self.contender(), holder, last_start: None, log: None };
         let error = match time::timeout(TAKE_TIMEOUT, taking.run(Aim::Take)).await {
             Ok(Ok((Standing::Holds(held), _))) => return Some(held.number),
             Ok(Ok(_)) => "another cluster has taken it meanwhile".to_owned(),

@@ -55,6 +55,8 @@ pub(super) struct Taking<'a> {
     pub(super) contender: Contender,
     /// The host and the path of the database.
     pub(super) holder: &'a str,
+    /// The number of the cluster's last start there, if it remembers one.
+    pub(super) last_start: Option<u64>,
     /// Has the state that would be uploaded; `None` while the database is being restored.
     pub(super) log: Option<&'a dyn CommittedLog>,
 }
@@ -102,6 +104,9 @@ impl Taking<'_> {
                 sometimes("database taken back");
             }
             self.records.create(number, &next).await?;
+            if next.kind == RecordKind::Start && mutant("start-not-listed") {
+                return Ok((Standing::Holds(Held { number, author: generation, is_start: true }), backup));
+            }
             // A restore has not read the newest state yet, so it may as well take over from whoever was faster.
             if self.log.is_some() {
                 self.contender.mandate = Mandate::None;
@@ -119,8 +124,10 @@ impl Taking<'_> {
         if log.being_deleted(database).is_some_and(|removed| removed.ancestry().covers(&newest.ancestry)) {
             return Err(self.records.unavailable("the backups of a removed database of that name are being deleted"));
         }
-        Ok(Some(newest)
-            .filter(|newest| !has_gone_on_from(log, self.records, view, newest) && !mutant("diverged-state-continued")))
+        // If its record is lost, the number of a start stands in for its generation.
+        let is_own = self.last_start == Some(newest.generation().0);
+        let has_gone_on = has_gone_on_from(log, self.records, view, &newest, is_own);
+        Ok((!has_gone_on && !mutant("diverged-state-continued")).then_some(newest))
     }
 
     /// The timeline with the start `number`.
@@ -144,12 +151,19 @@ impl Taking<'_> {
 }
 
 /// Whether `newest` is in the cluster's log or ancestry. The log knows better: nodes may have been reset, and have
-/// given the txids of their generation to other states.
-fn has_gone_on_from(log: &dyn CommittedLog, records: Records<'_>, view: &DatabaseView, newest: &State) -> bool {
+/// given the txids of their generation to other states. `is_own` says that the cluster has uploaded that state itself.
+fn has_gone_on_from(
+    log: &dyn CommittedLog,
+    records: Records<'_>,
+    view: &DatabaseView,
+    newest: &State,
+    is_own: bool,
+) -> bool {
     let logged = log.segment_with(records.database, Incarnation(view.head.incarnation), newest.txid());
     match logged {
         Some(record) if (record.last, Some(record.checksum_after)) == (newest.txid(), newest.checksum) => true,
         Some(_) if newest.generation().0 == view.generation.id && newest.checksum.is_some() => false,
+        None if is_own => newest.txid().0 <= view.head.txid,
         _ => view.state().ancestry.covers(&newest.ancestry),
     }
 }

@@ -35,7 +35,11 @@ impl Cluster {
         let ancestry = ancestry(self.follows).until(self.generation.id, Txid(self.head));
         let contender = Contender { generation: self.generation, ancestry, mandate, last_held: None };
         let log = (self.head > 0).then_some(self as &dyn CommittedLog);
-        Taking { records: store.records(), contender, holder: "host:/app.db", log }.run(aim).await.unwrap().0
+        Taking { records: store.records(), contender, holder: "host:/app.db", last_start: None, log }
+            .run(aim)
+            .await
+            .unwrap()
+            .0
     }
 
     fn holds(&self, number: u64, is_start: bool) -> Standing {

@@ -108,16 +108,20 @@ impl Tenure {
         let (records, generation, seen) = (context.records(), context.generation(view), Instant::now());
         let agreed = agreed_progress(view, &context.limits.destination);
         let has_mandate = self.is_due(generation, agreed) && view.generation.cluster == generation.cluster[..];
-        let remembered = agreed.and_then(|agreed| agreed.look.as_ref()).map(|look| look.record);
+        let remembered = agreed.and_then(|agreed| agreed.look.as_ref());
+        let last_start = self.start.or(remembered.map(|look| look.start)).filter(|start| *start > 0);
         let contender = Contender {
             generation,
             ancestry: view.state().ancestry,
             mandate: if has_mandate { view.generation.mandate().into() } else { Mandate::None },
-            last_held: self.held.map(|held| held.number).or(remembered.filter(|number| *number > 0)),
+            last_held: self
+                .held
+                .map(|held| held.number)
+                .or(remembered.map(|look| look.record).filter(|number| *number > 0)),
         };
         let has_held = contender.last_held.is_some();
         self.is_valid = false;
-        let taking = Taking { records, contender, holder: &view.agent_label, log: Some(&*context.log) };
+        let taking = Taking { records, contender, holder: &view.agent_label, last_start, log: Some(&*context.log) };
         let (standing, backup) = taking.run(aim).await?;
         let started = self.start.filter(|_| self.looked == Some(generation));
         self.start = started.or(agreed_look(generation, agreed).map(|look| look.start).filter(|start| *start > 0));

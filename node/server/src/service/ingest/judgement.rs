@@ -155,6 +155,9 @@ impl Shared {
         if is_certain && is_same_writer && !must_skip && !is_replaced && request.mandate() != Mandate::Forced {
             return None;
         }
+        if self.fanout.options().is_single_machine && view.is_some() && !must_skip && mutant("clone-keeps-generation") {
+            return None;
+        }
         let cluster = self.replica.cluster_uuid();
         let id = GenerationId::begun_by(request.agent_id, &cluster, &claim.ancestry).0;
         // The same agent claims again before its first transaction.
