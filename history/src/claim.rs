@@ -83,7 +83,7 @@ mod tests {
     use crate::state::tests::{ancestry, state};
 
     fn at(generations: &[(u64, u64)]) -> Newest {
-        Newest { state: state(generations), writer: Writer(1) }
+        Newest { state: state(generations), writer: Writer(1), current: None }
     }
 
     fn restored(generations: &[(u64, u64)]) -> File {

@@ -34,6 +34,8 @@ pub struct Newest {
     pub state: State,
     /// Who has shipped it.
     pub writer: Writer,
+    /// The generation that a cluster is in at that state. It may have no commits yet. `None` at a destination.
+    pub current: Option<GenerationId>,
 }
 
 /// What becomes of a file.
@@ -56,19 +58,20 @@ pub enum Verdict {
 /// | has the newest state's checksum, or its WAL has that commit | continue |
 /// | has a note that includes the newest state; and was just restored, or its content is no earlier state | continue |
 /// | was chosen over the newest state's generation: with `--make-newest`, or by a restore of an earlier state | chosen |
-/// | has tables and the newest state's writer; and its note, if any, is of that generation or includes the state | replace |
+/// | has tables and the newest state's writer; and its note, if any, is of that generation or the current one, or includes the state | replace |
 /// | anything else | refuse |
 ///
 /// The table is closed. What it cannot tell is refused, and costs the operator one command. Without a history, any
 /// file starts one. And `seawall run` restores a file that is missing or has no tables before anybody asks.
 pub fn may_continue(file: &File, newest: &Newest) -> Verdict {
-    let Newest { state, writer } = newest;
+    let Newest { state, writer, current } = newest;
     let generation = state.generation();
     let has_it = state.checksum.is_some() && [file.checksum, file.wal_has].contains(&state.checksum);
     let is_noted = file.note.state.as_ref().is_some_and(|noted| noted.includes(state));
     let is_not_earlier = !file.is_known_state && (file.note.is_restored || file.checksum.is_some());
     let is_chosen = file.make_newest.contains(&generation) || file.note.chosen_over == Some(generation);
-    let is_of_generation = file.is_note_stale || file.note.generation().is_none_or(|noted| noted == generation);
+    let is_recent = |noted| noted == generation || Some(noted) == *current;
+    let is_of_generation = file.is_note_stale || file.note.generation().is_none_or(is_recent);
     if has_it || is_noted && is_not_earlier {
         Verdict::Continue
     } else if is_chosen {
@@ -89,7 +92,7 @@ mod tests {
 
     /// Generation 2 has continued txid 40 of generation 1, and has reached txid 50.
     fn newest() -> Newest {
-        Newest { state: state(&[(1, 40), (2, 50)]), writer: WRITER }
+        Newest { state: state(&[(1, 40), (2, 50)]), writer: WRITER, current: None }
     }
 
     #[derive(Clone, Copy, Debug, PartialEq)]
@@ -196,8 +199,16 @@ mod tests {
     }
 
     #[test]
+    fn the_writers_file_is_its_own_in_a_generation_without_commits_too() {
+        let note = Note { claimed_in: Some(GenerationId(3)), ..Note::default() };
+        let file = File { writer: WRITER, has_tables: true, note, ..File::default() };
+        let verdict = |current| may_continue(&file, &Newest { current: Some(GenerationId(current)), ..newest() });
+        assert_eq!([verdict(3), verdict(4)], [Verdict::Replace, Verdict::Refuse]);
+    }
+
+    #[test]
     fn an_unknown_checksum_equals_no_other() {
-        let newest = Newest { state: State { checksum: None, ..newest().state }, writer: WRITER };
+        let newest = Newest { state: State { checksum: None, ..newest().state }, ..newest() };
         assert_eq!(may_continue(&File::default(), &newest), Verdict::Refuse);
     }
 }

@@ -81,7 +81,11 @@ async fn check_file(name: &DatabaseName, path: &Path, view: DatabaseView) -> Res
     if is_blank(path).await.unwrap_or(true) {
         return Err(format!("{} is missing or empty", path.display()));
     }
-    let newest = Newest { state: view.state(), writer: Writer::of(&view.agent_label) };
+    let newest = Newest {
+        state: view.state(),
+        writer: Writer::of(&view.agent_label),
+        current: Some(GenerationId(view.generation.id)),
+    };
     let file = File { writer: newest.writer, has_tables: true, note: note_of(path).await, ..File::default() };
     if view.head.txid > 0 && may_continue(&file, &newest) == Verdict::Refuse {
         return Err(format!("{} may be an old copy", path.display()));

@@ -70,7 +70,11 @@ impl Shared {
     ) -> Result<Judgement, Status> {
         let mut file = file_of(request);
         let own = view.filter(|view| view.head.txid > 0);
-        let own = own.map(|view| Newest { state: view.state(), writer: Writer::of(&view.agent_label) });
+        let own = own.map(|view| Newest {
+            state: view.state(),
+            writer: Writer::of(&view.agent_label),
+            current: Some(GenerationId(view.generation.id)),
+        });
         let is_certain = view.is_some_and(|view| self.is_certain(view, &file, request.agent_id));
         let must_ask = !is_certain || !file.make_newest.is_empty();
         let key = view.and_then(|view| view.name_key).map(Into::into).or(file.note.key);
@@ -201,7 +205,7 @@ impl Shared {
                 return None;
             };
             let backup = read.ok()?.seen_by(&cluster, &own);
-            let newest = Newest { state: backup.newest()?, writer: backup.timeline.starter().writer };
+            let newest = Newest { state: backup.newest()?, writer: backup.timeline.starter().writer, current: None };
             let is_removed = removed.as_ref().is_some_and(|removed| removed.ancestry().covers(&newest.state.ancestry));
             (!is_removed).then_some(Answer { named, backup, newest })
         };
