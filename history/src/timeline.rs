@@ -125,6 +125,11 @@ impl Timeline {
         self
     }
 
+    /// Whether `generation` only stands in for a start whose record is lost.
+    pub fn has_lost_start_of(&self, generation: GenerationId) -> bool {
+        self.spans.iter().any(|span| span.generation == generation && span.start == generation.0)
+    }
+
     /// Whether the objects of `start` belong to a database that was removed.
     pub const fn is_removed(&self, start: u64) -> bool {
         start < self.removed_below

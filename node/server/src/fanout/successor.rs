@@ -10,6 +10,7 @@ use seawall_destination::NamedDestination;
 use seawall_history::{Ancestry, Contender, Mandate, Right, who_may_write};
 use seawall_host::time::{self, Instant};
 use seawall_proto::database_name::DatabaseName;
+use seawall_proto::position::Txid;
 use seawall_proto::v1;
 
 use super::destinations::agreed_progress;
@@ -90,7 +91,7 @@ impl Successor {
     /// Returns the number of the take.
     async fn take_at(&self, named: &NamedDestination, database: &DatabaseName, holder: &str) -> Option<u64> {
         let records = Records { destination: &*named.destination, database };
-        let taking = Taking { records, contender: self.contender(), holder, last_start: None, log: None };
+        let taking = Taking { records, contender: self.contender(), holder, watermark: Txid::NONE, log: None };
         let error = match time::timeout(TAKE_TIMEOUT, taking.run(Aim::Take)).await {
             Ok(Ok((Standing::Holds(held), _))) => return Some(held.number),
             Ok(Ok(_)) => "another cluster has taken it meanwhile".to_owned(),

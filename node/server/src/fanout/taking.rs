@@ -55,8 +55,8 @@ pub(super) struct Taking<'a> {
     pub(super) contender: Contender,
     /// The host and the path of the database.
     pub(super) holder: &'a str,
-    /// The number of the cluster's last start there, if it remembers one.
-    pub(super) last_start: Option<u64>,
+    /// How far the cluster's own uploads have come there.
+    pub(super) watermark: Txid,
     /// Has the state that would be uploaded; `None` while the database is being restored.
     pub(super) log: Option<&'a dyn CommittedLog>,
 }
@@ -124,8 +124,8 @@ impl Taking<'_> {
         if log.being_deleted(database).is_some_and(|removed| removed.ancestry().covers(&newest.ancestry)) {
             return Err(self.records.unavailable("the backups of a removed database of that name are being deleted"));
         }
-        // If its record is lost, the number of a start stands in for its generation.
-        let is_own = self.last_start == Some(newest.generation().0);
+        // Without records, nothing says whose a state is. But the cluster knows which txids it has uploaded there.
+        let is_own = backup.timeline.has_lost_start_of(newest.generation()) && newest.txid() <= self.watermark;
         let has_gone_on = has_gone_on_from(log, self.records, view, &newest, is_own);
         Ok((!has_gone_on && !mutant("diverged-state-continued")).then_some(newest))
     }
@@ -163,7 +163,7 @@ fn has_gone_on_from(
     match logged {
         Some(record) if (record.last, Some(record.checksum_after)) == (newest.txid(), newest.checksum) => true,
         Some(_) if newest.generation().0 == view.generation.id && newest.checksum.is_some() => false,
-        None if is_own => newest.txid().0 <= view.head.txid,
+        None if is_own => true,
         _ => view.state().ancestry.covers(&newest.ancestry),
     }
 }

@@ -35,7 +35,7 @@ impl Cluster {
         let ancestry = ancestry(self.follows).until(self.generation.id, Txid(self.head));
         let contender = Contender { generation: self.generation, ancestry, mandate, last_held: None };
         let log = (self.head > 0).then_some(self as &dyn CommittedLog);
-        Taking { records: store.records(), contender, holder: "host:/app.db", last_start: None, log }
+        Taking { records: store.records(), contender, holder: "host:/app.db", watermark: Txid::NONE, log }
             .run(aim)
             .await
             .unwrap()

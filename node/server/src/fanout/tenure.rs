@@ -7,6 +7,7 @@ use seawall_destination::{Deletion, DestinationError, missing_above};
 use seawall_history::{Contender, Generation, Mandate};
 use seawall_host::probe::sometimes;
 use seawall_host::time::Instant;
+use seawall_proto::position::Txid;
 use seawall_proto::v1;
 use seawall_replica::state::DatabaseView;
 
@@ -108,20 +109,17 @@ impl Tenure {
         let (records, generation, seen) = (context.records(), context.generation(view), Instant::now());
         let agreed = agreed_progress(view, &context.limits.destination);
         let has_mandate = self.is_due(generation, agreed) && view.generation.cluster == generation.cluster[..];
-        let remembered = agreed.and_then(|agreed| agreed.look.as_ref());
-        let last_start = self.start.or(remembered.map(|look| look.start)).filter(|start| *start > 0);
+        let remembered = agreed.and_then(|agreed| agreed.look.as_ref()).map(|look| look.record);
+        let watermark = Txid(agreed.map_or(0, |agreed| agreed.watermark));
         let contender = Contender {
             generation,
             ancestry: view.state().ancestry,
             mandate: if has_mandate { view.generation.mandate().into() } else { Mandate::None },
-            last_held: self
-                .held
-                .map(|held| held.number)
-                .or(remembered.map(|look| look.record).filter(|number| *number > 0)),
+            last_held: self.held.map(|held| held.number).or(remembered.filter(|number| *number > 0)),
         };
         let has_held = contender.last_held.is_some();
         self.is_valid = false;
-        let taking = Taking { records, contender, holder: &view.agent_label, last_start, log: Some(&*context.log) };
+        let taking = Taking { records, contender, holder: &view.agent_label, watermark, log: Some(&*context.log) };
         let (standing, backup) = taking.run(aim).await?;
         let started = self.start.filter(|_| self.looked == Some(generation));
         self.start = started.or(agreed_look(generation, agreed).map(|look| look.start).filter(|start| *start > 0));
