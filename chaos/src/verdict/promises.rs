@@ -206,8 +206,11 @@ impl Check<'_> {
     /// ahead of the recovered cluster gets such commits as one object (`docs/how-to/lose-a-majority.md`).
     fn may_be_spanned(&self, before: &[Given], given: &Given) -> bool {
         let Some(loss) = self.facts.losses_ms.iter().rfind(|loss| **loss < given.at.ms) else { return false };
-        let is_receipt = |other: &Given| other.asked.at.ms > *loss && !other.promise.destinations.is_empty();
-        !before.iter().any(|other| is_receipt(other) && other.txid() <= given.txid())
+        // The object that a receipt has waited for may end after the state that the receipt is about.
+        let had_caught_up = |other: &Given| {
+            other.promise.destinations.values().any(|watermark| (other.txid()..=given.txid()).contains(watermark))
+        };
+        !before.iter().any(|other| other.asked.at.ms > *loss && had_caught_up(other))
     }
 
     fn lost(&self, at_ms: u64, what: String, evidence: Vec<u64>) -> Violation {
